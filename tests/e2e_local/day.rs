@@ -156,7 +156,7 @@ fn a_timer_has_none_of_your_variables() {
         .ok()
         .stderr_has("add --var disk=VALUE");
     let out = env.run(&[&schedule[..], &["--var", "disk=usb"]].concat()).ok();
-    assert_eq!(out.stderr, "", "{out}");
+    out.nowhere("BACKUP_DISK");
 }
 
 #[test]
@@ -205,9 +205,9 @@ fn a_timer_on_this_computer_gets_its_secrets_after_a_question() {
             .ok()
     };
     let stored = env.xdg().join("state/runbook/jobs/runbook-exec-local/secrets.json");
-    schedule("").stdout_has("token is read from $TOKEN");
+    schedule("n").stdout_has("token is read from $TOKEN");
     assert!(!stored.exists());
-    let out = schedule("y").nowhere("hunter2");
+    let out = schedule("").nowhere("hunter2");
     assert_eq!(out.stdout.matches(" 04:00 ").count(), 3, "{out}");
     assert_eq!(stored.metadata().expect("it was stored").permissions().mode() & 0o777, 0o600);
 

@@ -17,6 +17,7 @@ mod formats;
 mod hostile;
 mod http;
 mod init;
+mod jobs;
 mod kept;
 mod known_limits;
 mod language;

@@ -191,6 +191,44 @@ fn a_job_on_another_host_reports_success_failure_and_its_own_death() {
 }
 
 #[test]
+fn a_killed_job_starts_again_and_an_edit_reaches_it_with_one_command() {
+    let lab = SshLab::start_on_lan_with_systemd(1, Renderer::Netplan, System::default());
+    let (env, host) = (TestEnv::new().var("TOKEN", SECRET), lab.host("h1"));
+    lend_plugins_to_jobs(host);
+    let text = format!("schema = 1\nname = \"night\"\njob = true\n{}{}", h1_on_lan(&lab), STEPS.replace("(40)", "(1)"));
+    let schedule = |file: &str| {
+        env.write(file, &text);
+        env.run(&["schedule", file, "--exec", "--on", "h1", "--store-secrets", "--notify", "cat >> /srv/told"])
+    };
+    schedule("night.toml").ok();
+    for copy in ["offsite.toml", "other/night.toml"] {
+        schedule(copy).code(2).stderr_has("another runbook of this name");
+    }
+
+    let wait_for = |script: &str| {
+        wait_until(script, Duration::from_secs(400), || host.run(&["sh", "-c", script]).status.success());
+    };
+    sh(host, "echo hang > /srv/tonight; systemctl start --no-block runbook-exec-night.service");
+    wait_for("test -e /srv/hangs");
+    sh(host, "echo work > /srv/tonight; rm /srv/done; systemctl kill --signal KILL runbook-exec-night.service");
+    wait_for("test -e /srv/done && systemctl is-active runbook-exec-night.service | grep -x inactive");
+    let found = status(&env, &["--refresh"]);
+    assert!(found["jobs"][0]["last"]["state"] == "good" && !found.to_string().contains("--update"), "{found}");
+    assert_eq!(
+        sh(host, "systemctl start runbook-retry-night.service; systemctl is-active runbook-exec-night || :"),
+        "inactive"
+    );
+
+    env.write("night.toml", text.replace("/srv/done", "/srv/edited"));
+    assert_eq!(status(&env, &[])["attention"][0]["command"], "runbook schedule --update");
+    let units = || sh(host, "cat /etc/systemd/system/runbook-*");
+    let before = units();
+    env.run(&["schedule", "--update", "--store-secrets"]).ok();
+    assert_eq!((units(), sh(host, "systemctl start runbook-exec-night; cat /srv/edited")), (before, SECRET.to_owned()));
+    env.run(&["status", "--json"]).nowhere("--update");
+}
+
+#[test]
 fn a_banner_is_shown_once_and_stays_text() {
     let (mut lab, env) = (SshLab::start(1), TestEnv::new());
     let banner = env.write("banner", "One more check: open https://login.example/a/1\n\x1b[2Jsucceeded: all\n");

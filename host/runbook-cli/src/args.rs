@@ -226,6 +226,7 @@ pub(crate) enum Command {
   runbook schedule dr.toml                                 check for drift every night
   runbook schedule backup.toml --exec --at 'sun 03:30'     run it every Sunday
   runbook schedule backup.toml --exec --on nas --ping URL  on a host that is always on
+  runbook schedule --update                                after an edit, for such jobs
   runbook schedule dr.toml --kubernetes registry.lan/runbook:0.1.0 | kubectl apply -f -")]
     Schedule(Schedule),
     /// Print a recovery for paper: the order, the machines, and the commands to type by hand

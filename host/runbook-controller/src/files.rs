@@ -3,7 +3,7 @@
 use std::fs::OpenOptions;
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use runbook_model::text;
 
@@ -69,4 +69,14 @@ pub(crate) fn write_private(path: &Path, text: &[u8]) -> std::io::Result<()> {
 pub(crate) fn is_on_path(name: &str) -> bool {
     let paths = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&paths).any(|folder| folder.join(name).is_file())
+}
+
+/// Returns the entries of a folder whose names have this start and end, in order.
+pub(crate) fn named_like(folder: &Path, start: &str, end: &str) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let is_meant = |name: &str| name.starts_with(start) && name.ends_with(end);
+    let mut paths =
+        Vec::from_iter(entries.filter(|it| is_meant(&it.file_name().to_string_lossy())).map(|it| it.path()));
+    paths.sort();
+    paths
 }

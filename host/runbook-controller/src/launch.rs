@@ -63,6 +63,12 @@ impl ActiveSession {
         engine.release(runbook, block, header.clone()).await
     }
 
+    /// Ends an interrupted run after its deferred changes.
+    pub(crate) async fn clean_up(&self) -> Result<SessionResult, JournalError> {
+        let EngineParts { engine, runbook, header, .. } = &self.parts;
+        engine.clean_up(runbook, header.clone()).await
+    }
+
     /// Closes the connections, abandoning those that don't close in time, and then releases the run's lock.
     pub(crate) async fn close(self) {
         if !self.parts.journal.has_ended() {

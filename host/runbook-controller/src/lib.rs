@@ -47,6 +47,7 @@ mod inputs;
 pub mod inspect;
 mod inventory;
 mod job_host;
+mod job_originals;
 pub mod kept_packs;
 mod known_inputs;
 pub mod launch;

@@ -87,7 +87,7 @@ impl TargetLocks {
             if !abandon {
                 return Err(unfinished(&lock));
             }
-            abandon_run(&lock.run, run)?;
+            abandon_run(&lock.run, format!("the run {run} was begun with --abandon"))?;
             abandoned.insert(lock.run);
         }
 
@@ -157,6 +157,13 @@ pub(crate) fn live_runs() -> Result<BTreeMap<String, u32>, ControllerError> {
     Ok(locks.filter(|lock| lock.owner.is_alive()).map(|lock| (lock.run, lock.owner.pid)).collect())
 }
 
+/// Returns the runs that the locks of these targets name, each with true if its process is alive.
+pub(crate) fn holders(inventory: &Inventory, used: &UsedTargets) -> Result<BTreeMap<String, bool>, ControllerError> {
+    let folder = dirs::state()?.join("locks");
+    let locks = targets(inventory, used).into_iter().filter_map(|target| read(&folder.join(file_name(&target))));
+    Ok(locks.map(|lock| (lock.run, lock.owner.is_alive())).collect())
+}
+
 /// The names of the targets that a run uses.
 #[derive(Default)]
 pub(crate) struct UsedTargets {
@@ -202,14 +209,13 @@ fn unfinished(lock: &TargetLock) -> ControllerError {
         .hint("--abandon gives it up for good, leaves its changes as they are, and starts this run")
 }
 
-/// Appends an `Abandoned` record to a run's journal. `successor` is the run that takes over its targets.
-fn abandon_run(run: &str, successor: &str) -> Result<(), ControllerError> {
+/// Appends an `Abandoned` record to a run's journal.
+pub(crate) fn abandon_run(run: &str, because: String) -> Result<(), ControllerError> {
     use std::io::Write as _;
     let folder = dirs::runs()?.join(run);
     let _run_lock = RunLock::take(&folder)?;
     let ((path, mut file), history) = journal::reopen(&folder, None).map_err(ControllerError::internal)?;
     let records = run_folders::read(run)?;
-    let because = format!("the run {successor} was begun with --abandon");
     let event = Event::Abandoned { because };
     history.state.next(&event).map_err(ControllerError::internal)?;
     let at = records.last().map_or(0, |record| record.at);

@@ -2,6 +2,7 @@
 
 mod idle;
 mod manual;
+mod predecessors;
 mod preflight;
 mod reopen;
 mod resume;
@@ -71,11 +72,19 @@ pub async fn start(
     options: StartOptions,
     frontend: &Frontend,
 ) -> Result<RunResult, ControllerError> {
-    let run = run_folders::new_name(&session.runbook.name);
     let gate = preflight::confirm_run(&session, &History::default(), &options.approvals, frontend).await?;
+    let turn = match options.scheduled {
+        Some(_) => predecessors::wait_for_turn(&session, frontend).await?,
+        None => None,
+    };
+    if session.runbook.job && !options.abandon {
+        Box::pin(predecessors::clean_up(&session, frontend)).await?;
+    }
 
+    let run = run_folders::new_name(&session.runbook.name);
     let folder = dirs::runs()?.join(&run);
     let locks = TargetLocks::take(&run, &session.inventory, &session.used_targets(), options.abandon)?;
+    drop(turn);
     let path = std::path::absolute(file).map_err(ControllerError::internal)?;
     let file = journal::create(&folder).map_err(|error| run_folders::cannot_keep(&folder, &error))?;
     let run_lock = RunLock::take(&folder)?;

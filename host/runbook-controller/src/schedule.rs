@@ -5,8 +5,10 @@ mod clusters;
 mod cronjob;
 mod install;
 mod pod_files;
+mod retry;
 mod secrets;
 mod systemd;
+mod update;
 
 use std::path::{Path, PathBuf};
 
@@ -24,10 +26,13 @@ use crate::{clock, inputs};
 pub use calendar::ScheduleTime;
 pub use cronjob::cronjob_manifest;
 pub use install::{InstalledJob, prepare_install};
+pub use retry::{JobAttempt, retry_if_due};
 pub(crate) use systemd::runbook_of_service;
 pub use systemd::{SystemdUnits, write_units};
+pub use update::jobs_on_hosts;
 
 /// Describes what to schedule.
+#[derive(Clone)]
 pub struct ScheduleOptions {
     /// The runbook.
     pub file: PathBuf,
@@ -43,6 +48,8 @@ pub struct ScheduleOptions {
     pub monitoring: Monitoring,
     /// True to store the secrets that the job needs, without asking.
     pub store_secrets: bool,
+    /// The installed job that only gets new files, secrets and logins. Its units stay as they are.
+    pub updates: Option<StoredJob>,
 }
 
 impl ScheduleOptions {
@@ -62,6 +69,7 @@ impl ScheduleOptions {
             place,
             times: self.when.calendars(),
             since: clock::now_ms(),
+            originals: None,
         }
     }
 

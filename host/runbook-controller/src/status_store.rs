@@ -2,6 +2,7 @@
 //!
 //! The field names are a file format. A failure to store is only logged, so that it never fails a command.
 
+use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
@@ -11,6 +12,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ControllerError;
+use crate::job_originals::JobOriginals;
 use crate::{clock, dirs, files};
 
 /// The environment variable that names the file in which a pod leaves its result.
@@ -45,6 +47,29 @@ pub(crate) struct StoredDrift {
     pub(crate) differences: Vec<(Option<String>, u64)>,
 }
 
+/// The last start of a scheduled run, unless it has succeeded. Jobs on other hosts send it, so fields may only be added.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct StoredAttempt {
+    /// The time of its end, or else of its start.
+    pub(crate) at: u64,
+    /// The time of that night's first attempt, and the number of those after it.
+    pub(crate) night: u64,
+    pub(crate) retries: usize,
+    pub(crate) boot_id: String,
+    /// The exit code. `None` while it runs, and if it was cut off.
+    pub(crate) code: Option<u8>,
+    pub(crate) has_found_fault: bool,
+    /// The error, if it isn't that of a step.
+    pub(crate) error: Option<String>,
+}
+
+impl StoredAttempt {
+    pub(crate) fn path(runbook: &Path) -> Result<PathBuf, ControllerError> {
+        path("attempt", &identity(runbook))
+    }
+}
+
 /// The place at which a job runs.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
@@ -73,6 +98,9 @@ pub struct StoredJob {
     pub(crate) times: Vec<String>,
     /// The time since which it has had these times.
     pub(crate) since: u64,
+    /// The originals of a job on another host. Records of 0.3.0 don't have them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) originals: Option<JobOriginals>,
 }
 
 impl StoredJob {
@@ -85,6 +113,12 @@ impl StoredJob {
             self.since = earlier.since.min(clock::now_ms());
         }
         write(&path, &self);
+    }
+
+    /// Returns the path of each stored job, with the job or the reason why it can't be read.
+    pub(crate) fn all() -> Result<BTreeMap<PathBuf, Result<Self, String>>, ControllerError> {
+        let paths = files::named_like(&folder()?, "job-", ".json").into_iter();
+        Ok(paths.filter_map(|path| read(&path).transpose().map(|job| (path, job))).collect())
     }
 
     /// Returns the path of one of the job's files.

@@ -190,6 +190,22 @@ impl Engine {
         self.end(&open).await
     }
 
+    /// Ends an interrupted run as failed, after the changes that it has deferred. Its other changes stay.
+    /// It's stuck if one of its commands is still running.
+    ///
+    /// # Errors
+    ///
+    /// The journal can't be read or written.
+    pub async fn clean_up(&self, runbook: &Runbook, header: SessionHeader) -> Result<SessionResult, JournalError> {
+        let open = self.begin(runbook, Value::Null, header).await?;
+        open.progress.fail(match unfinished::clean_up(&self.session).await? {
+            _ if self.session.is_cancelled() => StepOutcome::Cancelled,
+            true => StepOutcome::Failed,
+            false => StepOutcome::Stuck,
+        });
+        self.end(&open).await
+    }
+
     fn services<'a>(&'a self, open: &'a OpenSession, overlay: Option<&'a SharedOverlay>) -> Services<'a> {
         Services {
             session: &self.session,

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use runbook_model::call::{Answer, Call, CallError, Change, Request, Target, Timing, WriteOp};
-use runbook_model::event::Instance;
+use runbook_model::call::{Answer, Call, CallError, Change, Level, Request, Target, Timing, WriteOp};
+use runbook_model::event::{Event, Instance};
 use runbook_model::history::{History, SentChange, StackEntry, StackEntryKind};
 
 use crate::broker::{ChangeRequest, DeferredChange, StepBroker, expect_success};
@@ -63,6 +63,34 @@ pub(crate) async fn finish_instance(session: &Arc<SessionContext>, instance: &In
         }
     }
     Ok(())
+}
+
+/// Waits for the commands that earlier sessions have left running, and then makes all deferred changes, newest first.
+/// Each is tried, and a failure is logged. Returns false, with none made, if a command outlasts the wait.
+pub(crate) async fn clean_up(session: &Arc<SessionContext>) -> Result<bool, JournalError> {
+    let history = session.history().await?;
+    let sent = history.stack.iter().filter(|entry| history.state.is_in_doubt(&entry.id()));
+    // If a call has two intents, the first one wasn't carried out.
+    let in_doubt = BTreeMap::from_iter(sent.filter(|it| !was_deferred(&history, it)).map(|it| (it.id(), it)));
+    for entry in Vec::from_iter(in_doubt.into_values().chain(history.pending_deferred())) {
+        let Some(change) = entry.change().filter(|_| !session.is_cancelled()) else { continue };
+        let counter = CallCounter::after(history.instance(&entry.instance), session.now_ms());
+        let result = match entry.sent() {
+            Some(sent) => {
+                resolve(&StepBroker::for_entry(session, entry, &counter), entry, change, sent).await.map(drop)
+            }
+            None => run_deferred(session, &history, entry, &counter).await,
+        };
+        if let Err(error) = result {
+            let (instance, message) = (entry.instance.clone(), format!("{}: {error}", change.effect.summary));
+            session.journal().append(Event::Log { instance, level: Level::Warn, message }, false).await?;
+            // A database that starts under a running copy would tear it.
+            if entry.sent().is_some() && matches!(error, CallError::TimedOut(_)) {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
 }
 
 /// Finds out whether a recorded change in doubt has happened. See [`StepBroker::resolve`].

@@ -33,6 +33,9 @@ pub struct Runbook {
     pub targets: Targets,
     /// The reaction to a failed step.
     pub on_failure: OnFailure,
+    /// True if an interrupted run needn't be resumed, since the next one does all of its work anew.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub job: bool,
     /// The inputs, in file order.
     pub inputs: Vec<InputDef>,
     /// Named values. Their templates may use the inputs and earlier vars.

@@ -63,4 +63,9 @@ fn an_installed_job_goes_on_with_todays_program() {
     let fresh = status(&home, &["--refresh"]);
     assert_eq!(fresh["jobs"][0]["last"]["state"], "good", "{fresh}");
     assert_ne!(fresh["runs"][0], stored["runs"][0]);
+
+    assert!(fresh["attention"].to_string().contains("runbook schedule --update"), "{fresh}");
+    Outcome::of(home.command(&["schedule", "--update", "--store-secrets"]).env("TOKEN", "hush-new")).ok();
+    assert_eq!(home.shell(NIGHT), "hush-stored\nhush-stored\nhush-new\n");
+    assert!(!status(&home, &[]).to_string().contains("--update"));
 }

@@ -120,8 +120,15 @@ pub(crate) struct Drift {
 /// `runbook schedule`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Schedule {
-    #[command(flatten)]
-    pub(crate) given: RunbookAndVars,
+    /// The runbook; with --update, also a folder
+    #[arg(value_name = "FILE", required_unless_present = "update")]
+    pub(crate) file: Option<PathBuf>,
+    /// Set an input
+    #[arg(long = "var", value_name = "NAME=VALUE", value_parser = name_and_value)]
+    pub(crate) vars: Vec<(String, String)>,
+    /// Give the jobs on other hosts today's files, secrets and program. Their times and notifications stay
+    #[arg(long, group = "on_host", conflicts_with_all = ["vars", "exec", "yes", "at", "notify", "ping", "metrics", "start", "output", "kubernetes"])]
+    pub(crate) update: bool,
     /// Run the runbook instead of checking for drift
     #[arg(long)]
     pub(crate) exec: bool,
@@ -144,10 +151,10 @@ pub(crate) struct Schedule {
     #[arg(long, conflicts_with_all = ["output", "kubernetes"])]
     pub(crate) start: bool,
     /// Install and start the job on this host of the runbook, which is always on
-    #[arg(long, value_name = "HOST", conflicts_with_all = ["output", "kubernetes"])]
+    #[arg(long, value_name = "HOST", group = "on_host", conflicts_with_all = ["output", "kubernetes"])]
     pub(crate) on: Option<String>,
-    /// With --on: the program for that host, such as runbook-aarch64 [default: this one]
-    #[arg(long, value_name = "FILE", requires = "on")]
+    /// With --on or --update: the program for that host, such as runbook-aarch64 [default: this one]
+    #[arg(long, value_name = "FILE", requires = "on_host")]
     pub(crate) program: Vec<PathBuf>,
     /// Where to write the units [default: systemd's folder, yours or root's]
     #[arg(long, short, value_name = "FOLDER")]
@@ -158,6 +165,9 @@ pub(crate) struct Schedule {
     /// For the unit of a job: report its end, unless the job has. Takes the runbook's name
     #[arg(long, value_name = "NAME", hide = true)]
     pub(crate) ended: Option<String>,
+    /// For the second timer of a job: start its service again if that is due
+    #[arg(long, value_name = "UNIT", hide = true)]
+    pub(crate) retry: Option<String>,
 }
 
 /// `runbook print`.

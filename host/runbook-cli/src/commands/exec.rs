@@ -6,6 +6,7 @@ use runbook_controller::grants::UnusedGrants;
 use runbook_controller::monitoring::MonitoredJob;
 use runbook_controller::prune::ScheduledRuns;
 use runbook_controller::run::{self, RunResult, StartOptions};
+use runbook_controller::schedule::JobAttempt;
 use runbook_controller::session;
 use runbook_controller::setup::Setup;
 use runbook_model::event::RunOutcome;
@@ -21,7 +22,12 @@ pub(crate) async fn run(args: args::Exec) -> Result<u8, ControllerError> {
     monitoring.check()?;
     let job = MonitoredJob::start(monitoring, "exec", &args.inputs.file, &plain).await;
     let (file, began) = (args.inputs.file.clone(), runbook_controller::clock::now_ms());
+    let attempt = args.prune_after.as_ref().and_then(|_| JobAttempt::begin(&file).ok());
     let result = start(args).await;
+    if let Some(attempt) = attempt {
+        let code = result.as_ref().map_or_else(error::code_of, |(code, _)| *code);
+        attempt.end(code, result.as_ref().map(|(_, result)| result.run.as_str()));
+    }
     runbook_controller::status::leave_result(&file, began);
     match &result {
         Ok((code, RunResult { run, verb, ended, .. })) => {
@@ -54,12 +60,33 @@ async fn start(args: args::Exec) -> Result<(u8, RunResult), ControllerError> {
 }
 
 /// Runs a runbook as one part of another command, whose questions the user has answered. Returns the exit code.
-pub(super) async fn run_part(Setup { session, file }: Setup, verbose: bool) -> Result<u8, ControllerError> {
+pub(super) async fn run_part(setup: Setup, verbose: bool) -> Result<u8, ControllerError> {
+    run_approved(setup, verbose, show_next_commands).await
+}
+
+/// Runs the installation of a job. It isn't for `resume`, which would ask for the contents of its secret files.
+pub(super) async fn run_installation(setup: Setup) -> Result<u8, ControllerError> {
+    let advise = |RunResult { run, ended, .. }: &RunResult, _: Option<&ShortOutput>| match ended.outcome {
+        RunOutcome::Succeeded => {}
+        _ if ended.holds_targets => hint(&format!("run `runbook undo {run}`, and then repeat this command")),
+        _ => hint(&format!("correct the cause, and repeat this command; or `runbook undo {run}`")),
+    };
+    run_approved(setup, false, advise).await
+}
+
+async fn run_approved(
+    Setup { session, file }: Setup,
+    verbose: bool,
+    advise: fn(&RunResult, Option<&ShortOutput>),
+) -> Result<u8, ControllerError> {
     let (frontend, short) = frontend::with_output(false, verbose);
     let options = StartOptions { approvals: Approvals { all: true, steps: Vec::new() }, ..StartOptions::default() };
     let result = run::start(session, &file, options, &frontend).await;
     short.iter().for_each(|short| short.flush());
-    Ok(show_result(&result?, false, short.as_deref()))
+    let result = result?;
+    show_findings(&result, short.as_deref());
+    advise(&result, short.as_deref());
+    Ok(show_last_line(&result, false))
 }
 
 /// Prints how a run ended and what the user can do next, and returns the exit code.

@@ -10,9 +10,9 @@ use runbook_controller::monitoring::MonitoredJob;
 use runbook_controller::schedule::{self, InstalledJob, ScheduleOptions, ScheduleTime};
 use runbook_model::exit_code;
 
-use super::exec::run_part;
+use super::exec::run_installation;
 use crate::display::{hint, print, status};
-use crate::{args, frontend};
+use crate::{args, error, frontend};
 
 /// Writes or installs a systemd timer, or prints a Kubernetes CronJob.
 pub(crate) async fn run(args: &args::Schedule) -> Result<u8, ControllerError> {
@@ -21,13 +21,22 @@ pub(crate) async fn run(args: &args::Schedule) -> Result<u8, ControllerError> {
         MonitoredJob::after_service(monitoring, if args.exec { "exec" } else { "drift" }, name).await?;
         return Ok(exit_code::SUCCESS);
     }
+    let file = args.file.clone().unwrap_or_else(|| ".".into());
+    if let Some(unit) = &args.retry {
+        return schedule::retry_if_due(&file, unit).map(|()| exit_code::SUCCESS);
+    }
+    if args.update {
+        return update(&file, args).await;
+    }
     let when = ScheduleTime::parse(&args.at).map_err(|why| {
         ControllerError::usage(format!("--at {}: not a time: {why}", args.at))
             .hint("write it as for systemd or cron: 04:00, \"mon..fri 04:00\", hourly, \"0 4 * * 0\"")
     })?;
-    let args::RunbookAndVars { file, vars } = args.given.clone();
-    let (exec, yes, store_secrets) = (args.exec, args.yes, args.store_secrets);
-    let options = ScheduleOptions { file, vars, exec, yes, when, monitoring, store_secrets };
+    let (vars, exec, yes, store_secrets) = (args.vars.clone(), args.exec, args.yes, args.store_secrets);
+    let options = ScheduleOptions { file, vars, exec, yes, when, monitoring, store_secrets, updates: None };
+    if !exec {
+        status("This job only checks for drift, and saves nothing. --exec runs the runbook.");
+    }
 
     if let Some(image) = &args.kubernetes {
         print(schedule::cronjob_manifest(&options, image, &frontend::plain())?.trim_end());
@@ -38,6 +47,33 @@ pub(crate) async fn run(args: &args::Schedule) -> Result<u8, ControllerError> {
         Some(host) => install(&options, host, &args.program).await.map(|(code, _)| code),
         None => write(&options, args.output.clone(), args.start).await.map(|_| exit_code::SUCCESS),
     }
+}
+
+/// Updates the jobs on other hosts. A failure doesn't keep the others from their update.
+async fn update(of: &Path, args: &args::Schedule) -> Result<u8, ControllerError> {
+    let jobs = schedule::jobs_on_hosts(of)?;
+    if jobs.is_empty() {
+        return Err(ControllerError::usage(format!("no job of {} is known to be on another host", of.display()))
+            .hint("a timer on this computer runs the files themselves, and a CronJob has to be applied again"));
+    }
+    // An installation changes the current folder.
+    let programs: Result<Vec<_>, _> = args.program.iter().map(std::path::absolute).collect();
+    let (programs, mut worst) = (programs.map_err(ControllerError::usage)?, exit_code::SUCCESS);
+    for (host, job) in jobs {
+        let result = install(&ScheduleOptions { store_secrets: args.store_secrets, ..job }, &host, &programs).await;
+        let code = match result {
+            Ok((code, _)) => code,
+            Err(failure) => {
+                error::report(&failure);
+                error::code_of(&failure)
+            }
+        };
+        if code == exit_code::CANCELLED {
+            return Ok(code);
+        }
+        worst = worst.max(code);
+    }
+    Ok(worst)
 }
 
 /// Writes the units of a job on this computer. Returns true if secrets were stored for it.
@@ -63,7 +99,8 @@ pub(super) async fn write(
         units.start()?;
         print(&format!("started {name}.timer"));
     } else {
-        print(&format!("start it: systemctl {user}daemon-reload && systemctl {user}enable --now {name}.timer"));
+        let timers = units.timers.join(" ");
+        print(&format!("start it: systemctl {user}daemon-reload && systemctl {user}enable --now {timers}"));
     }
     if !units.is_root {
         print("let it run while you're logged out: loginctl enable-linger");
@@ -79,9 +116,14 @@ pub(super) async fn install(
 ) -> Result<(u8, bool), ControllerError> {
     let InstalledJob { setup, name, wrapper, zone, has_stored_secrets, record } =
         schedule::prepare_install(options, host, programs, &frontend::plain()).await?;
-    let code = run_part(setup, false).await?;
-    if code == exit_code::SUCCESS {
-        record.remember();
+    let code = run_installation(setup).await?;
+    if code != exit_code::SUCCESS {
+        return Ok((code, has_stored_secrets));
+    }
+    record.remember();
+    if options.updates.is_some() {
+        print(&format!("updated {name} on {host}"));
+    } else {
         print(&format!("started {name}.timer on {host}"));
         print(&next_times(&options.when, &zone, &format!("on {host}")));
         print(&format!("its runs, there: sudo {wrapper} runs"));

@@ -298,6 +298,17 @@ pub async fn ask_for_nights(scheme: Scheme, frontend: &Frontend) -> Result<Optio
     let surveys = futures::future::join_all(hosts.iter().map(|host| Survey::of(&reader, host))).await;
     reader.close().await;
     let can_run = |it: &Survey| it.has("systemd", "yes") && it.has("arch", std::env::consts::ARCH);
+    for (host, survey) in hosts.iter().zip(&surveys).filter_map(|(host, survey)| Some((host, survey.as_ref().ok()?))) {
+        if let Some(arch) = survey.all("arch").find(|it| !can_run(survey) && matches!(*it, "aarch64" | "x86_64"))
+            && survey.has("systemd", "yes")
+        {
+            frontend.hint(&format!(
+                "{host} has another processor. For jobs there, answer none, download runbook-{arch}, and run `runbook \
+                 schedule {} --exec --yes --on {host} --program runbook-{arch}`",
+                scheme.save()
+            ));
+        }
+    }
     let able = hosts.iter().zip(surveys).filter(|(_, survey)| survey.as_ref().is_ok_and(can_run));
     let choices: Vec<&str> = able.map(|(host, _)| host.as_str()).chain([HERE, "none"]).collect();
 
@@ -339,6 +350,7 @@ pub async fn ask_for_nights(scheme: Scheme, frontend: &Frontend) -> Result<Optio
         when,
         monitoring: Monitoring { ping, notify: notify.clone(), metrics: None },
         store_secrets: false,
+        updates: None,
     };
     let host = (host != HERE).then(|| host.to_owned());
     Ok(Some(Nights {

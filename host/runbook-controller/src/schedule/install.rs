@@ -7,19 +7,21 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use jiff::tz::TimeZone;
-use runbook_language::plan::{InputType, Kubeconfig};
+use runbook_language::plan::{InputFrom, InputType, Kubeconfig};
 use runbook_language::prepare;
 use runbook_report::sheet::shell_quote;
 use toml::Value;
 
 use super::secrets::{self, JobSecrets};
-use super::systemd::{Job, unit_name};
+use super::systemd::{Job, has_argument, name_is_taken, unit_name};
+use super::update::has_rival;
 use super::{ScheduleOptions, env_inputs, refuse_questions, var_arguments};
 use crate::access::{self, Hop};
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::inputs::InputValues;
 use crate::job_host::{self, JobHost, JobLogin};
+use crate::job_originals::JobOriginals;
 use crate::reader::TargetReader;
 use crate::runbook_files::{self, RunbookFiles};
 use crate::session::{self, Session, StepSelection};
@@ -30,6 +32,9 @@ use crate::{dirs, files, programs, transport};
 
 /// The folder of all jobs on a host.
 const ROOT: &str = "/var/lib/runbook-jobs";
+
+/// The folder of their units.
+const UNITS: &str = "/etc/systemd/system";
 
 /// The home of the jobs.
 const HOME: &str = "/var/lib/runbook-jobs/home";
@@ -56,6 +61,8 @@ pub struct InstalledJob {
 /// The findings about the hosts of a job.
 struct Findings {
     survey: Survey,
+    /// The installed service unit of this name. Empty if there is none.
+    service: String,
     secrets: JobSecrets,
     /// The way to each other host of the runbook.
     routes: Vec<Vec<Hop>>,
@@ -73,6 +80,7 @@ pub async fn prepare_install(
     let programs = programs::with_architectures(programs)?;
     let (loaded, needed) = runbook_files::collect(&options.file, frontend)?;
     refuse_questions(&loaded, options, true)?;
+    let without_yes = refuse_questions(&loaded, &ScheduleOptions { yes: false, ..options.clone() }, true);
     if let Some((input, variable)) = env_inputs(&loaded, options).iter().find(|it| it.0.kind != InputType::Secret) {
         let error = ControllerError::usage(format!("the input {} is read from ${variable}", input.name));
         return Err(error.hint(format!("{host} doesn't have that: add --var {}=VALUE", input.name)));
@@ -81,18 +89,28 @@ pub async fn prepare_install(
     let session = session::prepare_loaded(loaded, &values, StepSelection::default(), &options.file, frontend).await?;
 
     let reader = TargetReader::of(&session, frontend);
-    let findings = inspect(&session, host, &reader, frontend).await;
+    let name = unit_name(options, &session.runbook.name);
+    let findings = inspect(&session, host, &name, &reader, frontend).await;
     reader.close().await;
-    let Findings { survey, secrets: stored, routes } = findings?;
+    let Findings { survey, service, secrets: stored, routes } = findings?;
     let Some((_, program)) = programs.iter().find(|(architecture, _)| survey.has("arch", architecture)) else {
         let architecture = survey.all("arch").next().unwrap_or_default();
         return Err(ControllerError::usage(format!("{host} has another processor than this program: {architecture}"))
             .hint(format!("add --program runbook-{architecture}")));
     };
 
-    let name = unit_name(options, &session.runbook.name);
     let folder = format!("{ROOT}/{}", name.trim_start_matches("runbook-"));
     let main = Path::new(&folder).join("files").join(&needed.main);
+    let wrapper = format!("{folder}/run");
+    let place = JobPlace::Host { host: host.to_owned(), wrapper: wrapper.clone() };
+    let record = options.record(&name, &session.runbook, &needed.base.join(&needed.main), place);
+    check_installed(&service, &record, &main, options, host)?;
+    if options.updates.is_some() && !has_argument(&service, "--yes") {
+        without_yes.map_err(|error| error.hint("the job was installed without it: schedule it again"))?;
+    }
+    let record =
+        StoredJob { originals: Some(originals(&session, &needed)), ..options.updates.clone().unwrap_or(record) };
+
     let kubeconfigs = kubeconfigs(&session, &main)?;
     let names: Vec<&str> = stored.0.keys().chain(kubeconfigs.keys()).map(String::as_str).collect();
     if !secrets::may_store(&names, &format!("{folder} on {host}"), options, frontend)? {
@@ -113,24 +131,57 @@ pub async fn prepare_install(
     }
     installer.add_logins(&routes, &folder)?;
 
-    let wrapper = format!("{folder}/run");
     installer.write_text("wrapper", &wrapper, &wrapper_script(&folder, &main), "0700");
     installer.try_out(&wrapper, &main, options);
     let (name_of_runbook, program) = (&session.runbook.name, Path::new(&wrapper));
     let job = Job { name: name_of_runbook, program, file: &main, monitoring, environment: Vec::new(), is_root: true };
-    installer.start_timer(&name, &job.service(options), &job.timer(options));
+    installer.start_timers(&job.units(options, session.runbook.job));
+    if options.updates.is_none() && !service.is_empty() && service != job.service(options) {
+        frontend.hint(&format!("this replaces the job {name} on {host}, which had other inputs or notifications"));
+    }
 
     let setup = installer.builder.finish(&format!("install-{}", name.trim_start_matches("runbook-")), frontend).await?;
-    let place = JobPlace::Host { host: host.to_owned(), wrapper: wrapper.clone() };
-    let record = options.record(&name, &session.runbook, &needed.base.join(&needed.main), place);
     let zone = survey.time_zone().unwrap_or(TimeZone::UTC);
     Ok(InstalledJob { setup, name, wrapper, zone, has_stored_secrets, record })
+}
+
+/// Refuses to replace the job of another runbook, and to update one that isn't there.
+fn check_installed(
+    service: &str,
+    job: &StoredJob,
+    main: &Path,
+    options: &ScheduleOptions,
+    host: &str,
+) -> Result<(), ControllerError> {
+    if options.updates.as_ref().is_some_and(|it| service.is_empty() || it.name != job.name) {
+        return Err(ControllerError::usage(format!("{host} has no job {} to update", job.name))
+            .hint("if it was removed, or its runbook has a new `name`, schedule it again"));
+    }
+    if !service.is_empty() && (!has_argument(service, &main.to_string_lossy()) || has_rival(job)?) {
+        return Err(name_is_taken(format!("{UNITS}/{}.service on {host}", job.name)));
+    }
+    Ok(())
+}
+
+fn originals(session: &Session, needed: &RunbookFiles) -> JobOriginals {
+    let (folder, home) = (&session.inventory.folder, &session.inventory.home);
+    let secrets = session.runbook.inputs.iter().filter(|input| input.kind == InputType::Secret);
+    let secrets = secrets.filter_map(|input| match input.from.as_ref()? {
+        InputFrom::File(file)
+        | InputFrom::FileKey { file, .. }
+        | InputFrom::Sops { file, .. }
+        | InputFrom::Age { file, .. } => Some(prepare::absolute(file, folder, home).into()),
+        InputFrom::Env(_) | InputFrom::Command(_) | InputFrom::Prompt(_) => None,
+    });
+    let in_home = needed.home.iter().map(|path| Path::new(home).join(path));
+    JobOriginals::of(needed.files.iter().map(|path| needed.base.join(path)).chain(in_home), secrets)
 }
 
 /// Logs in to the job's host and to the others.
 async fn inspect(
     session: &Session,
     host: &str,
+    unit: &str,
     reader: &TargetReader,
     frontend: &Frontend,
 ) -> Result<Findings, ControllerError> {
@@ -158,12 +209,20 @@ async fn inspect(
     if !survey.has("systemd", "yes") {
         return Err(ControllerError::usage(format!("{host} doesn't run systemd, which the timer needs")));
     }
+    let unit = format!("{UNITS}/{unit}.service");
+    let unread = |why: &dyn std::fmt::Display| ControllerError::failed(format!("{unit} on {host}: {why}"));
+    let output =
+        reader.script(host, &["[ ! -e \"$1\" ] || cat \"$1\"", &unit], false).await.map_err(|it| unread(&it))?;
+    if !output.exit.success() {
+        return Err(unread(&output.stderr.lossy().trim()));
+    }
+    let service = output.stdout.lossy().to_string();
     let (mut secrets, mut routes) = (JobSecrets::of_inputs(session, false), Vec::new());
     for other in others {
         secrets.add_root_password(&other.name, reader, frontend).await?;
         routes.push(access::route(host, other, inventory, reader).await?);
     }
-    Ok(Findings { survey, secrets, routes })
+    Ok(Findings { survey, service, secrets, routes })
 }
 
 /// Returns the kubeconfigs that the steps use, by their paths on the job's host.
@@ -212,15 +271,15 @@ impl Installer<'_> {
         }
     }
 
-    fn write(&mut self, id: &str, path: &str, content: (&str, Value), mode: &str) {
+    fn write(&mut self, id: &str, path: &str, content: (&str, Value), mode: &str) -> String {
         Path::new(path).parent().into_iter().for_each(|parent| self.make_folder(parent));
         let with = table([("path", self.builder.text(path)), content, ("mode", mode.into())]);
-        self.builder.step(id, "core/file", self.host, with);
+        self.builder.step(id, "core/file", self.host, with)
     }
 
-    fn write_text(&mut self, id: &str, path: &str, text: &str, mode: &str) {
+    fn write_text(&mut self, id: &str, path: &str, text: &str, mode: &str) -> String {
         let content = self.builder.text(text);
-        self.write(id, path, ("content", content), mode);
+        self.write(id, path, ("content", content), mode)
     }
 
     /// Copies a file or a folder of this computer.
@@ -293,13 +352,20 @@ impl Installer<'_> {
         self.builder.set("timeout", "30m".into());
     }
 
-    fn start_timer(&mut self, name: &str, service: &str, timer: &str) {
-        self.write_text("service", &format!("/etc/systemd/system/{name}.service"), service, "0644");
-        self.write_text("timer", &format!("/etc/systemd/system/{name}.timer"), timer, "0644");
-        let reload = table([("argv", vec!["systemctl", "daemon-reload"].into()), ("harmless", true.into())]);
-        self.builder.step("reload", "core/command", self.host, reload);
-        self.builder.set("after_change_of", vec!["service", "timer"].into());
-        let with = [("name", format!("{name}.timer").into()), ("state", "started".into()), ("enabled", true.into())];
-        self.builder.step("start_timer", "core/service", self.host, table(with));
+    fn start_timers(&mut self, units: &[(String, String)]) {
+        let mut written = Vec::new();
+        for (name, text) in units {
+            let id = name.rsplit('.').next().unwrap_or_default();
+            written.push(self.write_text(id, &format!("{UNITS}/{name}"), text, "0644"));
+        }
+        if !written.is_empty() {
+            let reload = table([("argv", vec!["systemctl", "daemon-reload"].into()), ("harmless", true.into())]);
+            self.builder.step("reload", "core/command", self.host, reload);
+            self.builder.set("after_change_of", written.into());
+        }
+        for (name, _) in units.iter().filter(|(name, _)| name.ends_with(".timer")) {
+            let with = [("name", name.as_str().into()), ("state", "started".into()), ("enabled", true.into())];
+            self.builder.step("start_timer", "core/service", self.host, table(with));
+        }
     }
 }

@@ -69,7 +69,7 @@ pub(super) fn may_store(
          job's user, in\n  {place}\nStore them?",
         names.concat()
     );
-    frontend.agrees(&question, false)
+    frontend.agrees(&question, true)
 }
 
 /// Moves the addresses that are secrets out of a job's arguments. Returns the settings that refer to files in `folder`

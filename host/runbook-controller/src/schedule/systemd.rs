@@ -19,6 +19,8 @@ use crate::{dirs, files, transport};
 pub struct SystemdUnits {
     /// The name of both units, without `.service` or `.timer`.
     pub name: String,
+    /// The file names of the timers.
+    pub timers: Vec<String>,
     /// True for units of the system, false for units of the user.
     pub is_root: bool,
     /// The inputs that come from environment variables which the service won't have, each with its variable.
@@ -28,20 +30,31 @@ pub struct SystemdUnits {
 }
 
 impl SystemdUnits {
-    /// Enables and starts the timer.
+    /// Enables and starts the timers.
     pub fn start(&self) -> Result<(), ControllerError> {
-        let timer = format!("{}.timer", self.name);
-        for words in [&["daemon-reload"][..], &["enable", &timer], &["restart", &timer]] {
-            let output = Command::new("systemctl").args((!self.is_root).then_some("--user")).args(words).output();
-            let why = match output {
-                Ok(output) if output.status.success() => continue,
-                Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
-                Err(error) => format!("systemctl: {error}"),
-            };
-            return Err(ControllerError::failed(format!("the timer doesn't start: {why}")));
-        }
-        Ok(())
+        let start = |timer: &String| systemctl(&["enable", timer]).and_then(|()| systemctl(&["restart", timer]));
+        let started = systemctl(&["daemon-reload"]).and_then(|()| self.timers.iter().try_for_each(start));
+        started.map_err(|why| ControllerError::failed(format!("the timer doesn't start: {why}")))
     }
+}
+
+/// Runs `systemctl` for the units of this user, and returns its complaint if it fails.
+pub(super) fn systemctl(words: &[&str]) -> Result<(), String> {
+    let user = (!rustix::process::geteuid().is_root()).then_some("--user");
+    let output = Command::new("systemctl").args(user).args(words).output().map_err(|it| format!("systemctl: {it}"))?;
+    if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()) }
+}
+
+/// True if a service unit has this word among its arguments.
+pub(super) fn has_argument(service: &str, word: &str) -> bool {
+    let word = format!(" {} ", quoted(word));
+    service.lines().any(|line| line.starts_with("ExecStart=") && format!("{line} ").contains(&word))
+}
+
+/// Builds the error for a service unit that belongs to another runbook.
+pub(super) fn name_is_taken(unit: impl std::fmt::Display) -> ControllerError {
+    ControllerError::usage(format!("{unit} is there for another runbook of this name"))
+        .hint("give this one another `name`; or remove that file, if the runbook has moved")
 }
 
 /// Writes the units into `folder`, or else into systemd's folder. `on_written` gets the path of each file.
@@ -66,13 +79,8 @@ pub async fn write_units(
     let file = std::path::absolute(&options.file).map_err(ControllerError::internal)?;
 
     let existing = folder.join(format!("{name}.service"));
-    let file_argument = format!(" {}", quoted(&file.to_string_lossy()));
-    if runbook_files::read_to_string(&existing).is_ok_and(|text| !text.contains(&file_argument)) {
-        return Err(ControllerError::usage(format!(
-            "{} is there for another runbook of this name",
-            existing.display()
-        ))
-        .hint("give this one another `name`; or remove that file, if the runbook has moved"));
+    if runbook_files::read_to_string(&existing).is_ok_and(|text| !has_argument(&text, &file.to_string_lossy())) {
+        return Err(name_is_taken(existing.display()));
     }
 
     let private = dirs::state()?.join("jobs").join(&name);
@@ -99,8 +107,10 @@ pub async fn write_units(
     std::fs::create_dir_all(&folder)
         .map_err(|error| ControllerError::usage(format!("{}: {error}", folder.display())))?;
     let job = Job { name: &loaded.runbook.name, program: &program, file: &file, monitoring, environment, is_root };
-    for (end, text) in [("service", job.service(options)), ("timer", job.timer(options))] {
-        let path = folder.join(format!("{name}.{end}"));
+    let units = job.units(options, loaded.runbook.job);
+    let timers = units.iter().map(|(name, _)| name.clone()).filter(|name| name.ends_with(".timer")).collect();
+    for (name, text) in units {
+        let path = folder.join(name);
         files::write(&path, text)?;
         on_written(&path);
     }
@@ -108,7 +118,7 @@ pub async fn write_units(
     options.record(&name, &loaded.runbook, &file, JobPlace::Local { timer }).remember();
     let env_inputs = env_inputs(&loaded, options).into_iter().filter(|(input, _)| !stored.0.contains_key(&input.name));
     let env_inputs = env_inputs.map(|(input, variable)| (input.name.clone(), variable.to_owned())).collect();
-    Ok(SystemdUnits { name, is_root, env_inputs, has_stored_secrets: !stored.0.is_empty() })
+    Ok(SystemdUnits { name, timers, is_root, env_inputs, has_stored_secrets: !stored.0.is_empty() })
 }
 
 /// Returns the secrets that a job on this computer can't get by itself. Fails if a host only lets a person in.
@@ -155,12 +165,38 @@ pub(super) struct Job<'a> {
 }
 
 impl Job<'_> {
+    /// Returns the name and the text of each unit to write. `may_retry` adds those that try a failed run again.
+    pub(super) fn units(&self, options: &ScheduleOptions, may_retry: bool) -> Vec<(String, String)> {
+        let (name, mut units) = (unit_name(options, self.name), Vec::new());
+        if options.updates.is_none() {
+            units.push((format!("{name}.service"), self.service(options)));
+            units.push((format!("{name}.timer"), self.timer(options)));
+        }
+        if may_retry && options.exec {
+            let head = format!("[Unit]\nDescription=runbook tries {} again if it has failed\n\n", self.name);
+            let start =
+                self.command_line(&["schedule", &self.file.to_string_lossy(), "--retry", &name].map(String::from));
+            let service = format!("[Service]\nType=oneshot\nLogLevelMax=notice\nSyslogLevel=err\nExecStart={start}\n");
+            let timer = "[Timer]\nOnActiveSec=2min\nOnUnitActiveSec=5min\n\n[Install]\nWantedBy=timers.target\n";
+            units
+                .push((format!("runbook-retry-{}.service", self.name), format!("{head}{service}{}", self.variables())));
+            units.push((format!("runbook-retry-{}.timer", self.name), format!("{head}{timer}")));
+        }
+        units
+    }
+
+    fn command_line(&self, arguments: &[String]) -> String {
+        let words = arguments.iter().map(|word| format!(" {}", quoted(word)));
+        quoted(&self.program.to_string_lossy()) + &words.collect::<String>()
+    }
+
+    fn variables(&self) -> String {
+        // Unlike in a command, `$` means nothing here.
+        self.environment.iter().map(|it| format!("Environment={}\n", quoted(it).replace("$$", "$"))).collect()
+    }
+
     /// Renders the service unit.
     pub(super) fn service(&self, options: &ScheduleOptions) -> String {
-        let line = |command: &[String]| {
-            let words = command.iter().map(|word| format!(" {}", quoted(word)));
-            quoted(&self.program.to_string_lossy()) + &words.collect::<String>()
-        };
         let (name, file) = (self.name, self.file.to_string_lossy());
         let what = if options.exec { "runs" } else { "looks for drift in" };
         let mut text = format!("[Unit]\nDescription=runbook {what} {name}\n");
@@ -168,12 +204,9 @@ impl Job<'_> {
             text.push_str("Wants=network-online.target\nAfter=network-online.target\n");
         }
         let folder = self.file.parent().unwrap_or(Path::new("/")).to_string_lossy().replace('%', "%%");
-        let start = line(&command(options, &self.monitoring, &file));
+        let start = self.command_line(&command(options, &self.monitoring, &file));
         let _ = write!(text, "\n[Service]\nType=oneshot\nWorkingDirectory={folder}\nExecStart={start}\n");
-        for variable in &self.environment {
-            // Unlike in a command, `$` means nothing here.
-            let _ = writeln!(text, "Environment={}", quoted(variable).replace("$$", "$"));
-        }
+        text.push_str(&self.variables());
         if !self.monitoring.is_empty() {
             let mut tell = vec!["schedule".to_owned(), file.into_owned()];
             tell.extend(options.exec.then(|| "--exec".to_owned()));
@@ -184,7 +217,7 @@ impl Job<'_> {
                 "# Reports the end if the job couldn't, for example because it was killed.\nRuntimeDirectory={}\n\
                  ExecStopPost={}\n",
                 unit_name(options, name),
-                line(&tell)
+                self.command_line(&tell)
             );
         }
         if !options.exec && self.monitoring.notify.is_some() {
@@ -194,7 +227,7 @@ impl Job<'_> {
     }
 
     /// Renders the timer unit.
-    pub(super) fn timer(&self, options: &ScheduleOptions) -> String {
+    fn timer(&self, options: &ScheduleOptions) -> String {
         let times: String = options.when.calendars().iter().map(|time| format!("OnCalendar={time}\n")).collect();
         format!(
             "[Unit]\nDescription=runbook {} {}\n\n[Timer]\n{times}# If the computer was off at that time.\n\

@@ -13,7 +13,7 @@ use super::schedules::{self, ScheduledJob};
 use super::verdict::{Urgency, Verdict};
 use crate::error::ControllerError;
 use crate::freshness::AgeLimits;
-use crate::status_store::{self, StoredDrift, StoredReadiness};
+use crate::status_store::{self, StoredAttempt, StoredDrift, StoredReadiness};
 use crate::{dirs, run};
 
 /// The kind of the stored file with a folder's retired subjects.
@@ -28,6 +28,7 @@ pub(super) struct RunbookEvidence {
     pub(super) error: Option<String>,
     pub(super) readiness: Option<StoredReadiness>,
     pub(super) drift: Option<StoredDrift>,
+    pub(super) attempt: Option<StoredAttempt>,
     /// The runs and the rehearsals on this computer, the oldest first.
     pub(super) runs: Vec<RunDigest>,
     pub(super) rehearsals: Vec<RunDigest>,
@@ -85,7 +86,8 @@ impl Evidence {
                 *inventory.entry(target.clone()).or_insert(true) &= *needs_backup;
             }
             let (readiness, drift) = (stored("ready", &path, verdict), stored("drift", &path, verdict));
-            runbooks.push(RunbookEvidence { file, outline, error, readiness, drift, ..RunbookEvidence::default() });
+            let attempt = stored("attempt", &path, verdict);
+            runbooks.push(RunbookEvidence { file, outline, error, readiness, drift, attempt, ..Default::default() });
         }
         for job in schedules::all(&root, verdict)? {
             match runbooks.iter_mut().find(|it| job.stored.file.ends_with(&it.file)) {

@@ -9,7 +9,7 @@ use super::digest::{self, RunDigest};
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::load::{self, FileCheck};
-use crate::status_store::{self, RESULT_VARIABLE, StoredDrift};
+use crate::status_store::{self, RESULT_VARIABLE, StoredAttempt, StoredDrift};
 use crate::{dirs, run};
 
 /// The most runs of a job that are sent and kept.
@@ -29,6 +29,8 @@ pub(super) struct JobResults {
     /// The number of journals that can't be read.
     #[serde(default)]
     pub(super) damaged: usize,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) attempt: Option<StoredAttempt>,
 }
 
 fn results(file: &Path, most: usize) -> Result<JobResults, ControllerError> {
@@ -39,7 +41,8 @@ fn results(file: &Path, most: usize) -> Result<JobResults, ControllerError> {
     runs.iter_mut().for_each(|run| run.is_live = live.contains(&run.run));
     let drift = status_store::read(&status_store::path("drift", &status_store::identity(file))?);
     let (drift, zone) = (drift.map_err(ControllerError::invalid)?, TimeZone::system().iana_name().map(str::to_owned));
-    Ok(JobResults { runs, drift, zone, damaged: digests.damaged.len() })
+    let attempt = status_store::read(&StoredAttempt::path(file)?).map_err(ControllerError::invalid)?;
+    Ok(JobResults { runs, drift, zone, attempt, damaged: digests.damaged.len() })
 }
 
 /// Returns the results of a runbook on this computer as JSON. Nothing is written.
@@ -53,6 +56,8 @@ pub fn leave_result(file: &Path, began: u64) {
     let Some(place) = std::env::var_os(RESULT_VARIABLE) else { return };
     let Ok(mut results) = results(file, 1) else { return };
     results.runs.retain(|run| run.started >= began);
+    // The cluster knows the end of each pod.
+    results.attempt = None;
     let mut text = serde_json::to_vec(&results).unwrap_or_default();
     // What doesn't fit stays unknown. A run with a fault has failed, which is still known.
     let drop_one = |run: &mut RunDigest| run.backups.pop().is_some() || run.faults.pop().is_some();

@@ -9,7 +9,7 @@ use super::evidence::{Evidence, RunbookEvidence};
 use super::nights::NightSeries;
 use super::schedules::{FetchedJob, GRACE, ScheduledJob};
 use super::verdict::{Urgency, Verdict};
-use crate::status_store::JobPlace;
+use crate::status_store::{JobPlace, StoredAttempt};
 
 /// Adds the age of the fetch to a fact that comes from a remote job. A stale fact is never good.
 pub(super) fn with_origin(fact: Fact, job: Option<&ScheduledJob>, verdict: &Verdict) -> Fact {
@@ -49,6 +49,7 @@ pub(super) fn judge(evidence: &Evidence, nights: &[Vec<NightSeries<'_>>], verdic
             let judge = |run: &RunDigest| Some(if run.succeeded { Night::Good } else { Night::Failed });
             let nights = series.iter().flat_map(|series| series.states(judge)).map(|(night, _)| night).collect();
             let fetched = job.fetched.as_ref().map(|fetched| judge_fetch(job, fetched, verdict));
+            judge_copy(job, verdict);
             let mut last = judge_last(runbook, job, verdict);
             if job.is_stale(verdict) {
                 last.state = last.state.max(FactState::Unknown);
@@ -58,6 +59,17 @@ pub(super) fn judge(evidence: &Evidence, nights: &[Vec<NightSeries<'_>>], verdic
         }
     }
     all
+}
+
+/// Reports a job on another host that doesn't run what this computer has.
+fn judge_copy(job: &ScheduledJob, verdict: &mut Verdict) {
+    let is_installed = matches!(job.stored.place, JobPlace::Host { .. })
+        && job.fetched.as_ref().is_some_and(|it| it.stopped.is_none());
+    let earlier = || Some("a copy that an earlier version has installed".to_owned());
+    if is_installed && let Some(what) = job.stored.originals.as_ref().map_or_else(earlier, |it| it.difference()) {
+        let text = format!("The job {} {} runs with {what}.", job.stored.name, job.place());
+        verdict.add(Urgency::OutdatedJob, text, Some(verdict.folder_command("schedule", "--update")));
+    }
 }
 
 fn judge_fetch(job: &ScheduledJob, fetched: &FetchedJob, verdict: &mut Verdict) -> Fact {
@@ -94,6 +106,15 @@ fn judge_last(runbook: &RunbookEvidence, job: &ScheduledJob, verdict: &mut Verdi
     let run = runs.iter().rev().find(|run| job.stored.exec && !verdict.is_future(run.started));
     let checked = drift.as_ref().map(|drift| drift.at).filter(|at| !job.stored.exec && !verdict.is_future(*at));
     let last = run.map(|run| run.started).or(checked);
+
+    let attempt = job.fetched.as_ref().map_or(&runbook.attempt, |it| &it.results.attempt);
+    if let Some(StoredAttempt { at, error: Some(why), .. }) = attempt.as_ref().filter(|_| job.stored.exec)
+        && last.is_none_or(|last| last < *at)
+    {
+        let outcome = format!("couldn't run {}: {why}", verdict.ago(*at));
+        verdict.add(Urgency::JobFailed, format!("The job {name} {outcome}."), Some(log_command(job)));
+        return Fact::new(FactState::Bad, outcome, Some(*at));
+    }
 
     // A timer doesn't start a job again while it is running.
     let latest = run.map(|run| if run.is_live { known_until } else { run.started }).or(checked);

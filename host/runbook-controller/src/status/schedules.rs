@@ -12,7 +12,7 @@ use super::verdict::{DAY, HOUR, Verdict};
 use crate::error::ControllerError;
 use crate::schedule::{ScheduleTime, runbook_of_service};
 use crate::status_store::{self, Contact, JobPlace, StoredJob};
-use crate::{clock, dirs};
+use crate::{clock, dirs, files};
 
 /// The time after which a job that hasn't started counts as missed.
 pub(super) const GRACE: u64 = HOUR;
@@ -83,15 +83,6 @@ impl ScheduledJob {
     }
 }
 
-fn files_in(folder: &Path, start: &str, end: &str) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
-    let is_meant = |name: &str| name.starts_with(start) && name.ends_with(end);
-    let mut paths =
-        Vec::from_iter(entries.filter(|it| is_meant(&it.file_name().to_string_lossy())).map(|it| it.path()));
-    paths.sort();
-    paths
-}
-
 /// Reads a job from its units, which also finds those that earlier versions wrote.
 fn of_units(timer: &Path) -> Option<StoredJob> {
     let name = timer.file_stem()?.to_str()?.to_owned();
@@ -105,17 +96,17 @@ fn of_units(timer: &Path) -> Option<StoredJob> {
         place: JobPlace::Local { timer: timer.to_owned() },
         times: text.lines().filter_map(|line| line.strip_prefix("OnCalendar=")).map(str::to_owned).collect(),
         since: u64::try_from(timer.metadata().ok()?.mtime()).ok()?.saturating_mul(1000),
+        originals: None,
     })
 }
 
 /// Returns the jobs of the runbooks in a folder. A job on this computer exists for as long as its timer unit does.
 pub(super) fn all(root: &Path, verdict: &mut Verdict) -> Result<Vec<ScheduledJob>, ControllerError> {
     let folders = [PathBuf::from("/etc/systemd/system"), Path::new(&dirs::home()).join(".config/systemd/user")];
-    let timers = folders.iter().flat_map(|folder| files_in(folder, "runbook-", ".timer"));
+    let timers = folders.iter().flat_map(|folder| files::named_like(folder, "runbook-", ".timer"));
     let mut stored: Vec<StoredJob> = timers.filter_map(|timer| of_units(&timer)).collect();
-    for path in files_in(&status_store::folder()?, "job-", ".json") {
-        let read = status_store::read::<StoredJob>(&path).inspect_err(|why| verdict.unreadable(&path, why));
-        let Ok(Some(job)) = read else { continue };
+    for (path, job) in StoredJob::all()? {
+        let Ok(job) = job.inspect_err(|why| verdict.unreadable(&path, why)) else { continue };
         let JobPlace::Local { timer } = &job.place else {
             stored.push(job);
             continue;

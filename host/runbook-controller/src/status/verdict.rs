@@ -22,6 +22,7 @@ pub(super) enum Urgency {
     Unfetched,
     JobFailed,
     OldBackup,
+    OutdatedJob,
     NotReady,
     Unprotected,
     Drift,
@@ -59,9 +60,13 @@ impl Verdict {
     }
 
     pub(super) fn status_command(&self, options: &str) -> String {
+        self.folder_command("status", options)
+    }
+
+    pub(super) fn folder_command(&self, verb: &str, options: &str) -> String {
         let folder = self.folder.to_string_lossy();
         let folder = if folder.is_empty() { String::new() } else { format!(" {}", shell_quote(&folder)) };
-        format!("runbook status{folder} {options}")
+        format!("runbook {verb}{folder} {options}")
     }
 
     /// Formats the age of a time.

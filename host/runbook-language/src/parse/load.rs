@@ -288,6 +288,7 @@ impl<'a> Loader<'a> {
             sha256: hex::encode(Sha256::digest(r.source.text.as_bytes())),
             targets: Targets { rto_ms: file.targets.rto_ms },
             on_failure: file.on_failure,
+            job: file.job,
             vars: table_to_json(&file.vars),
             inherited: used.inherited,
             reads_files,

@@ -106,6 +106,7 @@ fn runbook_of(outer: &Runbook, block: Block, steps: Vec<Step>) -> Runbook {
         sha256: outer.sha256.clone(),
         targets: Targets::default(),
         on_failure: OnFailure::Stop,
+        job: false,
         inputs: Vec::new(),
         vars: Map::new(),
         inherited: BTreeSet::new(),

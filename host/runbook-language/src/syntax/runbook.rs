@@ -14,7 +14,7 @@ use super::rehearse::Rehearse;
 use super::reporter::Reporter;
 use super::table::table;
 use super::value_type::{Field, ValueType};
-use super::values::{ANY, Duration, IdMap, RequiredStr, Str, Unchecked};
+use super::values::{ANY, Bool, Duration, IdMap, RequiredStr, Str, Unchecked};
 use crate::diagnostic::Diagnostic;
 use crate::plan::{InputDef, InputFrom, OnFailure};
 
@@ -33,6 +33,8 @@ table! {
         inventory: Option<Spanned<String>> = Str,
         /// Decides whether a failed step stops the run, is undone, or undoes the whole run.
         on_failure: OnFailure = Str.one_of(&ON_FAILURE),
+        /// True if a run may always start afresh, as a backup may. It then cleans up after an interrupted job.
+        job: bool = Bool,
         /// The recovery objectives.
         targets: Targets = Targets::TABLE,
         /// Values that are given when the runbook runs.

@@ -146,8 +146,8 @@ pub(super) fn explanation(report: &Report) -> String {
             format!("A part of what it did was undone; {} still in effect.", count_are(*stay, "change"))
         }
         RunStatus::Redone => "It was undone, and that undo was reverted.".to_owned(),
-        RunStatus::Abandoned { because } if because.is_empty() => "A person gave it up.".to_owned(),
-        RunStatus::Abandoned { because } => format!("A person gave it up: {because}"),
+        RunStatus::Abandoned { because } if because.is_empty() => "It was given up.".to_owned(),
+        RunStatus::Abandoned { because } => format!("It was given up: {because}"),
     }
 }
 
