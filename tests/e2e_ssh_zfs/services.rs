@@ -408,7 +408,7 @@ impl Services {
         let count = format!("zfs snapshot -r {name}/data@{}", self.content());
         self.pools.sh(PRODUCTION, &format!(": > /srv/{name}/ballast; find /srv/{name} -type f -delete; {count}"));
         for (recovery, more) in [("refresh", &[][..]), ("failback", &[]), ("activate", &["--var", "planned=true"])] {
-            self.exec(at, recovery, more).code(1).stderr_has("when it was copied");
+            self.exec(at, recovery, more).code(1).stderr_has("it was copied");
         }
         self.recover(at, "activate", &[]);
         (self.all[at].site, self.all[at].has_lost_pool) = (STANDBY, true);

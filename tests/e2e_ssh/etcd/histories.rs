@@ -32,6 +32,9 @@ pub(super) fn play(seed: u64, story: &mut String) {
         Vec::from_iter((1..=count).map(|number| format!("{name}{number}")))
     };
     let run_alone = |prepare: &str| {
+        // Its former peers must not reach it.
+        it.sh("h1", "for way in INPUT OUTPUT; do nft add table ip cut; nft add chain ip cut $way \
+            \"{ type filter hook $(echo $way | tr A-Z a-z) priority 0; }\"; nft add rule ip cut $way tcp dport 2380 drop; done");
         it.sh("h1", &format!("systemctl stop etcd; {prepare}; echo ETCD_FORCE_NEW_CLUSTER=true >> /etc/default/etcd"));
         it.sh("h1", "systemctl start etcd; sed -i /FORCE/d /etc/default/etcd");
     };
@@ -47,12 +50,12 @@ pub(super) fn play(seed: u64, story: &mut String) {
             // With many writes to few keys, its revision may be the higher one.
             (0..=seed % 3 * 6).for_each(|_| drop(put("h1", "new", 2)));
         }
-        Mishap::Outdated => run_alone(&format!("rm -r {DATA}; cp -a /srv/early {DATA}")),
+        Mishap::Outdated => {
+            run_alone(&format!("rm -r {DATA}; cp -a /srv/early {DATA}"));
+            it.sh("h1", "nft delete table ip cut");
+        }
         Mishap::Wiped => drop(it.sh("h1", "etcdctl del --prefix key")),
         Mishap::Diverged => {
-            // Its former peers must not reach it.
-            it.sh("h1", "for way in INPUT OUTPUT; do nft add table ip cut; nft add chain ip cut $way \
-                \"{ type filter hook $(echo $way | tr A-Z a-z) priority 0; }\"; nft add rule ip cut $way tcp dport 2380 drop; done");
             run_alone("true");
             put("h1", "alone", 9);
             saved.extend(put("h2", "together", 1 + seed % 5));
