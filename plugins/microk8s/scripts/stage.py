@@ -32,6 +32,13 @@ def find_entries(folder: str, marks: list[str]) -> list[Entry]:
     return [found[mark] for mark in marks]
 
 
+def founding_entry(member: dict[str, str]) -> Entry:
+    """Returns the first entry of a log: a list of members with one voter."""
+    data = struct.pack("<BQQ", 1, 1, int(member["id"])) + member["address"].encode() + b"\0\1"
+    data += bytes(-len(data) % 8)
+    return Entry(struct.pack("<QB3xI", 1, 3, len(data)), data)
+
+
 def as_batch(entry: Entry) -> bytes:
     header = struct.pack("<Q", 1) + entry.header
     data = entry.data + bytes(-len(entry.data) % 8)
@@ -58,7 +65,9 @@ def main(folder: str, archive: str) -> None:
         for name in (recipe["snapshot"], recipe["snapshot"] + ".meta"):
             shutil.copy2(f"{folder}/{name}", name)
     if recipe["marks"]:
-        first, entries = recipe["first"], find_entries(folder, recipe["marks"])
+        first = recipe["first"]
+        entries = [founding_entry(recipe["founder"])] if recipe["marks"][0] == "founding" else []
+        entries += find_entries(folder, recipe["marks"][len(entries) :])
         write(f"{first:016}-{first + len(entries) - 1:016}", FORMAT + b"".join(map(as_batch, entries)))
     write("metadata1", FORMAT + struct.pack("<3Q", 1, recipe["term"], int(recipe["voted_for"])))
     write("cluster.yaml", recipe["cluster"].encode())

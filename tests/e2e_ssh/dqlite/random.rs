@@ -254,3 +254,19 @@ fn a_recovery_gives_at_least_the_rows_of_the_best_node() {
     }
     assert!(wrong.is_empty(), "wrong seeds: {wrong:?}");
 }
+
+#[test]
+fn a_single_node_without_its_first_entry_has_its_rows_also_after_a_reboot() {
+    let house = House::grown_to(u32::MAX);
+    for reboots in [false, true] {
+        house.keep_only(&["h1"]);
+        house.found_anew("127.0.0.1", 40);
+        house.each("power-cut");
+        house.sh("h1", &format!("rm {DATA}/0000000000000001-0000000000000001"));
+        if reboots {
+            house.sh("h1", "/snap/bin/microk8s start; sleep 8");
+        }
+        house.env.run(&RUN).ok().stderr_has("first entry");
+        assert_eq!(house.rows("h1"), 40);
+    }
+}

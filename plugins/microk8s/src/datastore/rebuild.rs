@@ -41,6 +41,9 @@ pub(super) struct Recipe {
     pub(super) first: u64,
     /// The marks of the entries.
     pub(super) marks: Vec<String>,
+    /// The member for the first entry, if that has to be made anew.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    founder: Option<Member>,
     term: u64,
     /// Counts as each node's vote in that term, so that none votes twice.
     voted_for: String,
@@ -149,6 +152,7 @@ pub(super) fn recipe(facts: &[Facts], plan: &Plan) -> Result<Recipe> {
         snapshot: data.snapshot.map(|one| one.name.clone()),
         first: data.base() + 1,
         marks: data.entries.range(data.base() + 1..).map(|(_, (entry, _))| entry.mark.clone()).collect(),
+        founder: super::founding::founder(&source.facts.folder).cloned(),
         term: voters.map(|node| node.facts.folder.highest_term()).max().unwrap_or_default(),
         voted_for: member.map_or("0".to_owned(), |member| member.id.clone()),
         cluster: plan.members.iter().map(|member| as_yaml(member, "- ", "  ")).collect(),

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use runbook_sdk::prelude::*;
 
 use super::facts::{Facts, Folder, Member};
+use super::founding;
 use super::history::{History, Positions, Reach, Run, runs};
 
 /// The address of a node that has never been in a cluster with others.
@@ -24,7 +25,11 @@ pub(super) fn read_all(machines: &[Machine], path: &str, backup: &str) -> Result
         }
         Ok(facts)
     };
-    machines.iter().map(read).collect()
+    let mut all: Vec<Facts> = machines.iter().map(read).collect::<Result<_>>()?;
+    if let [only] = &mut Vec::from_iter(all.iter_mut().filter(|it| !it.is_worker))[..] {
+        founding::replace_if_lost(&mut only.folder);
+    }
+    Ok(all)
 }
 
 /// A control-plane node, with what its files give.
@@ -59,7 +64,8 @@ impl<'a> Node<'a> {
 
     fn problems_of_log(&self) -> Vec<String> {
         let folder = &self.facts.folder;
-        let mut problems = Vec::new();
+        let mut problems =
+            Vec::from_iter(founding::founder(folder).map(|_| "the first entry of its log is lost".to_owned()));
         for snapshot in &folder.snapshots {
             if snapshot.holds.is_none() {
                 problems.push(format!("{} is damaged", snapshot.name));
