@@ -47,7 +47,7 @@ pub(crate) struct StoredDrift {
     pub(crate) differences: Vec<(Option<String>, u64)>,
 }
 
-/// The last start of a scheduled run, unless it has succeeded. Jobs on other hosts send it, so fields may only be added.
+/// The last start of a scheduled run, unless it has succeeded. Remote jobs send it, so fields may only be added.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct StoredAttempt {

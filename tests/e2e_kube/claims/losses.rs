@@ -239,3 +239,15 @@ fn the_table_of_situations_with_claims() {
     night(&[]).ok();
     assert!(house.restic("find only-copy").contains("/srv/tidied/only-copy"));
 }
+
+#[test]
+fn the_next_night_starts_the_app_that_a_killed_one_has_stopped() {
+    let house = House::new();
+    let cluster = &house.bench.cluster;
+    cluster.kubectl(&["exec", "deploy/chime", "--", "sh", "-c", "echo ding > /srv/today"]);
+    assert_ne!(house.run(&["exec", "claims-save.toml", "--drill-kill", "namespace[${NAMESPACE}]/saved"]).code, Some(0));
+    assert_eq!(cluster.get("deployment/chime").expect("the app exists")["spec"]["replicas"], 0);
+    house.run(&["exec", "claims-save.toml"]).ok().stderr_has("cleaning up");
+    house.serves("ding\n");
+    assert!(house.restic("ls latest").contains("/today"));
+}

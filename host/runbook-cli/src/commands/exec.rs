@@ -19,10 +19,10 @@ use crate::{args, error, frontend};
 /// Starts a new run, and reports it to those who watch it.
 pub(crate) async fn run(args: args::Exec) -> Result<u8, ControllerError> {
     let (monitoring, plain) = (args.monitors.with_notify(args.notify.as_ref()), frontend::plain());
+    let attempt = args.prune_after.as_ref().and_then(|_| JobAttempt::begin(&args.inputs.file).ok());
     monitoring.check()?;
     let job = MonitoredJob::start(monitoring, "exec", &args.inputs.file, &plain).await;
     let (file, began) = (args.inputs.file.clone(), runbook_controller::clock::now_ms());
-    let attempt = args.prune_after.as_ref().and_then(|_| JobAttempt::begin(&file).ok());
     let result = start(args).await;
     if let Some(attempt) = attempt {
         let code = result.as_ref().map_or_else(error::code_of, |(code, _)| *code);

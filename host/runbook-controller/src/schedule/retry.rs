@@ -33,7 +33,10 @@ impl JobAttempt {
         let (night, retries) =
             earlier.filter(|it| now.abs_diff(it.night) < NIGHT).map_or((now, 0), |it| (it.night, it.retries + 1));
         let stored = StoredAttempt { at: now, night, retries, boot_id: locks::boot_id(), ..StoredAttempt::default() };
-        status_store::write(&path, &stored);
+        if status_store::try_write(&path, &stored).is_err() {
+            // An attempt that can't be counted, as on a full disk, would be repeated without end.
+            let _ = std::fs::remove_file(&path);
+        }
         Ok(Self { path, stored })
     }
 
@@ -49,7 +52,7 @@ impl JobAttempt {
     }
 }
 
-/// True if a run has come to its end with a suspect backup or a failed test, which another attempt would only find again.
+/// True if a run has ended with a suspect backup or a failed test, which another attempt would only find again.
 fn has_found_fault(run: &str) -> bool {
     let is_fault = |event: &Event| matches!(event, Event::Receipt { receipt, .. } if [BACKUP_FAULT, TEST_FAULT].contains(&&*receipt.kind));
     run_folders::read(run).is_ok_and(|records| records.iter().any(|it| is_fault(&it.event)))
