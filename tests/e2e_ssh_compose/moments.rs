@@ -330,6 +330,8 @@ fn a_server_that_is_reached_through_a_port_of_the_host_is_dumped_again_too() {
     ));
     old.wait_for("docker exec shared pg_isready -h 127.0.0.1");
     old.sh(&ask("create table files (name text); insert into files values ('gone')"));
+    meanwhile(&house, "echo new > /srv/app/data/kept");
+    house.exec("compose-save", &[]).ok().stderr_has("the dump of shared is a little older");
     old.sh("docker exec -d app-app-1 sh -c 'while :; do sleep 50 | nc 127.0.0.1 15432; done'");
     meanwhile(&house, &format!("cd /srv/app/data; mv gone renamed; {}", ask("update files set name = 'renamed'")));
     house.exec("compose-save", &[]).ok();

@@ -182,6 +182,10 @@ fn a_small_dataset_that_has_lost_its_files_replaces_no_copy() {
     it.happen(0, Event::Refresh);
     it.pools.sh(PRODUCTION, "find /srv/blog -type f -delete");
     it.exec(0, "refresh", &[]).code(1).stderr_has("has lost all of its files");
+    // With `snapdir=visible`, OpenZFS shows the files of snapshots. zfs-fuse has no such folder.
+    let snapshots = "zfs list -H -t snapshot -o name | sed 's|.*@|/srv/blog/.zfs/snapshot/|'";
+    it.pools.sh(PRODUCTION, &format!("for it in $({snapshots}); do mkdir -p $it; seq 9999 > $it/post; done"));
+    it.exec(0, "refresh", &[]).code(1).stderr_has("has lost all of its files");
     it.exec(0, "refresh", &["--var", "accept=true"]).ok();
     it.exec(0, "refresh", &[]).ok();
 }

@@ -57,9 +57,12 @@ add_missed() {
   grep -azq '^[^ ]* d//' "$1/changed" || return 0
   { read -r kind; IFS= read -r path; } < "$1/arguments"
   [ -e "$work/saved-$2" ] || { look_listing "$2" > "$work/saved"; mv "$work/saved" "$work/saved-$2"; }
-  comm -z -12 "$1/old" "$1/new" | sed -zn '/\n/d; s|^[^ ]* [^o]\(//.\)|\1|p' | tr '\0' '\n' | sort > "$1/unchanged"
-  TOP=$path/ awk 'index($0, ENVIRON["TOP"]) == 1 { print "/" substr($0, length(ENVIRON["TOP"])) }' "$work/saved-$2" |
-    sort | comm -13 - "$1/unchanged" > "$1/missed"
+  comm -z -12 "$1/old" "$1/new" > "$1/same"
+  sed -zni '/\n/d; s|^[^ ]* [^o]\(//.\)|\1|p' "$1/same"
+  tr '\0' '\n' < "$1/same" > "$1/unchanged"
+  TOP=$path/ awk 'index($0, ENVIRON["TOP"]) == 1 { print "/" substr($0, length(ENVIRON["TOP"])) }' "$work/saved-$2" > "$1/saved"
+  for names in "$1/unchanged" "$1/saved"; do sort -o "$names" "$names"; done
+  comm -13 "$1/saved" "$1/unchanged" > "$1/missed"
   [ -s "$1/missed" ] || return 0
   grep -azvF -f "$1/missed" "$1/old" > "$1/before"
   has_changed "$1"

@@ -31,6 +31,21 @@ impl Group<'_> {
         let own = picture.catalog.databases().filter(|(_, server, _)| self.servers.contains(&*server.container));
         own.filter(|(.., it)| it.count > 0 && it.dump.snapshot.is_empty()).map(|(_, server, it)| (server, it))
     }
+
+    /// Returns the servers with data that these containers may use, and that aren't dumped again.
+    fn earlier_servers<'c>(&self, catalog: &'c Catalog) -> impl Iterator<Item = &'c String> {
+        let own = Vec::from_iter(catalog.containers().filter(|(_, it)| self.containers.contains(&*it.name)));
+        let networks = BTreeSet::from_iter(own.iter().flat_map(|(_, it)| &it.networks).map(|it| &*it.network));
+        let may_call = self.servers.is_empty() && networks.iter().any(|it| *it != "none");
+        let reached = catalog.containers().filter(move |(stack, it)| {
+            own.iter().any(|(own, _)| own.name == stack.name)
+                || it.networks.iter().any(|it| it.network != "none" && networks.contains(&*it.network))
+                || may_call && it.ports_for_others().next().is_some()
+        });
+        let servers = reached.filter_map(|(stack, container)| stack.servers.iter().find(|it| it.runs_in(container)));
+        let filled = servers.filter(|it| it.databases.iter().any(|it| it.count > 0));
+        filled.map(|it| &it.container).filter(|name| !self.servers.contains(name.as_str()))
+    }
 }
 
 /// Returns the SQL servers that some stacks may use: their own, those in their networks, and those whose ports they have called.
@@ -173,6 +188,13 @@ pub(super) fn catch_up(
             ));
         } else if let Some(time) = ended.lines.last().and_then(|line| line.strip_prefix("paused ")) {
             info!("{names} stood still for {time} ms");
+            let earlier = list(group.earlier_servers(&picture.catalog));
+            if !earlier.is_empty() {
+                warn!(
+                    "the dump of {earlier} is a little older than the files of {names}. If they have to fit each other, \
+                     keep them in one stack, and choose \"stop\" with `hold`"
+                );
+            }
         }
     }
     tags.extend(is_quiet.then(|| format!("--tag={QUIET_TAG}")));

@@ -79,7 +79,7 @@ pub(super) fn of_files(machine: &Machine, dataset: &str, snapshot: &str) -> Resu
     let bytes = rows().filter(|(name, _)| !name.contains('@')).filter_map(|(_, bytes)| bytes.parse().ok());
     let now = bytes.fold(0, u64::saturating_add);
     let then = *sizes(&listed, &all).get(snapshot).context(format!("zfs gives no size of {dataset}@{snapshot}"))?;
-    if then < SMALL && now < then && are_empty(machine, &all)? {
+    if then < SMALL && were_emptied(machine, &all, snapshot, now < then)? {
         return Ok(Some(format!("{dataset} on {} has lost all of its files since it was copied", machine.name())));
     }
     Ok(has_collapsed(then, now).then(|| {
@@ -92,16 +92,21 @@ pub(super) fn of_files(machine: &Machine, dataset: &str, snapshot: &str) -> Resu
     }))
 }
 
-/// True if all of these datasets are mounted, and have only folders.
-fn are_empty(machine: &Machine, datasets: &[String]) -> Result<bool> {
+/// True if these datasets had a file in a snapshot, and have none now. If the snapshot is hidden, their size decides.
+fn were_emptied(machine: &Machine, datasets: &[String], snapshot: &str, has_shrunk: bool) -> Result<bool> {
+    let mut had_files = false;
     for name in datasets {
-        let dataset = existing(machine, name)?;
-        let look = machine.cmd(["sh", "-c", ANY_FILE, "any-file", &dataset.mountpoint]).privileged().reads(ALL);
-        if !dataset.mounted || !dataset.mountpoint.starts_with('/') || !look.observe()?.ok()?.text().is_empty() {
-            return Ok(false);
-        }
+        let look = machine.cmd(["sh", "-c", ANY_FILE, "any-file", name, snapshot]).privileged().reads(ALL);
+        had_files |= match look.observe()?.ok()?.text().trim() {
+            "then" => true,
+            "hidden" => has_shrunk,
+            "never" => false,
+            "unmounted" if existing(machine, name)?.mountpoint == "none" => false,
+            "now" | "unmounted" => return Ok(false),
+            other => fail!("it's unknown whether {name} has files: the host says {other:?}"),
+        };
     }
-    Ok(true)
+    Ok(had_files)
 }
 
 fn has_collapsed(then: u64, now: u64) -> bool {
