@@ -294,6 +294,11 @@ fn kubeadm_keeps_the_laws() {
 }
 
 #[test]
+fn repository_keeps_the_laws() {
+    keeps_the_laws("repository");
+}
+
+#[test]
 fn rook_keeps_the_laws() {
     keeps_the_laws("rook");
 }
@@ -339,6 +344,7 @@ fn each_shipped_plugin_is_tried() {
             "openebs",
             "proxmox",
             "pulumi",
+            "repository",
             "rook",
             "system",
             "talos",

@@ -98,7 +98,7 @@ fn all_is_well_only_after_a_backup_and_a_test_restore() {
     assert_fact(&found["items"][2]["restore"], "unknown", "not seen to work");
     assert_fact(&found["unprotected"][0], "unknown", "media (as asked)");
     let out = env.run(&["status", "--html", "page.html"]).ok();
-    assert_eq!(found["sentence"], "All is well, except that 4 facts below aren't known.");
+    assert_eq!(found["sentence"], "All is well, except that 2 facts below aren't known.");
     assert!(out.stdout.starts_with("All is well") && out.stdout.lines().all(|it| it.chars().count() <= 80), "{out}");
     let page = fs::read_to_string(env.work().join("page.html")).expect("it was written");
     assert!(page.contains("default-src 'none'") && page.contains("&lt;b&gt;vpn"), "{page}");

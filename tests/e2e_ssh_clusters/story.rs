@@ -129,7 +129,8 @@ impl Story<'_> {
     pub(crate) fn first_evening(&self, answers: &[(&str, &str)]) -> Outcome {
         let usual =
             [("nas]: ", ""), ("[y/n] ", "y"), (":restic-cluster] ", "nas:/srv/cluster"), ("none? [here] ", "none")];
-        let out = self.env.at_a_terminal(&["init"], &[answers, &usual].concat()).ok().nowhere(PASSWORD);
+        let out =
+            self.env.at_a_terminal(&["init"], &[answers, &usual, &[("? [none] ", "")]].concat()).ok().nowhere(PASSWORD);
         assert!(out.stdout.contains("saved and proven") || out.stdout.contains("saved, proven and scheduled"), "{out}");
         out
     }

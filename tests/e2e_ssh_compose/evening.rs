@@ -13,7 +13,7 @@ use crate::house::{House, PASSWORD};
 
 const SUDO_PASSWORD: &str = runbook_tests::PASSWORD;
 
-fn sh(host: &SshHost, script: &str) -> String {
+pub(crate) fn sh(host: &SshHost, script: &str) -> String {
     let output = host.run(&["sh", "-ec", script]);
     let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{script}: {stdout}{}", String::from_utf8_lossy(&output.stderr));
@@ -55,6 +55,7 @@ fn one_command_leads_to_a_nightly_backup_that_comes_back_on_another_host() {
     std::fs::remove_file(env.work().join("hosts.toml")).expect("the house has written it");
     write_ssh_files(&house, "h1");
     lend_plugins_to_jobs(pi);
+    sh(vault, &format!("chgrp root ~{LOGIN_PASSWORD}/.ssh/authorized_keys"));
 
     let passwords = [
         ("password for sudo on nas: ", SUDO_PASSWORD),
@@ -78,11 +79,13 @@ fn one_command_leads_to_a_nightly_backup_that_comes_back_on_another_host() {
         assert_eq!(out.stdout.matches(question).count(), 1, "{question}: {out}");
     }
 
+    env.run(&["status"]).ok().stdout_has("All is well.\n").stdout_has("repository main");
+
     // The passwords are only where the jobs need them.
     assert_eq!(files_with_passwords(env, env.dir()), "");
     let holders = format!("grep -rlF {PASSWORD} /etc/systemd /var/lib/runbook-jobs | sort | xargs stat -c '%a %U %n'");
-    let secrets = |job: &str| format!("600 root /var/lib/runbook-jobs/exec-compose-{job}/secrets.json");
-    assert_eq!(sh(pi, &holders), [secrets("prove"), secrets("save")].join("\n"));
+    let secrets = |job: &str| format!("600 root /var/lib/runbook-jobs/exec-{job}/secrets.json");
+    assert_eq!(sh(pi, &holders), ["compose-prove", "compose-save", "repository-check"].map(secrets).join("\n"));
     // The key of the Docker host opens nothing but SFTP on the server, and nothing but the way there on the jump host.
     let server = format!("{LOGIN_PASSWORD}@{}", vault.address());
     for target in [server.as_str(), "runbook-pi"] {

@@ -1,6 +1,7 @@
 //! Compose stacks that come back on another machine: real Docker, Compose, restic and databases.
 
 mod applications;
+mod copies;
 mod evening;
 mod foreign;
 mod forms;
@@ -17,6 +18,7 @@ mod random;
 mod real;
 mod recovery;
 mod rehearse;
+mod repositories;
 mod retention;
 #[path = "../e2e_ssh_random/rng.rs"]
 #[expect(dead_code, reason = "the random runbooks use the rest")]

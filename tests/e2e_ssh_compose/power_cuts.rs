@@ -111,3 +111,24 @@ fn cut_image_and_database(images: &str, arrival: &str) {
     house.env.run(&["resume"]).ok().stderr_has("half-made files");
     assert_eq!(docker.sudo(&format!("{sql} 'table orders'")), "42");
 }
+
+#[test]
+fn a_container_that_was_stopped_for_its_copy_starts_with_its_host() {
+    let mut house = House::with_system(1, MachineSpec { disk: true, ..System::DOCKER.into() });
+    create_restic_repository(&house.repository_folder(), PASSWORD);
+    let docker = crate::repositories::start_photos(&house);
+    let stands_still =
+        "#!/bin/sh\n/usr/bin/docker \"$@\" || exit\n[ $1 != stop ] || { sync -f /; touch /cut; sleep 600; }\n";
+    house.lab.host("h1").machine().put("/usr/local/bin/docker", stands_still, 0o755);
+    let run = house.env.start(&words(&house.arguments("exec", "compose-save", &[r#"hold={"photos": "stop"}"#])));
+    docker.wait_for("test -e /cut");
+    docker.lose_power();
+    run.signal(Signal::KILL);
+    drop(run.wait());
+    house.lab.ssh_mut().host_mut("h1").cut_power();
+
+    let docker = house.start_nas("h1");
+    docker.wait_for("docker ps -q | grep .");
+    house.exec("compose-save", &[]).ok();
+    assert_eq!(docker.sh("docker inspect -f '{{.HostConfig.RestartPolicy.Name}}' photos-app-1"), "unless-stopped");
+}

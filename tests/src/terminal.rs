@@ -5,7 +5,7 @@ use std::process::Command;
 use crate::env::TestEnv;
 use crate::outcome::Outcome;
 
-/// `QUESTION ANSWER ... -- PROGRAM ARGUMENT...`: types the answer whenever the terminal's text ends with the question.
+/// `QUESTION ANSWER ... -- PROGRAM ARGUMENT...`: types the answer to the first question with which the terminal's text ends.
 const PERSON: &str = r#"import os, pty, select, sys, termios, time
 words = sys.argv[1:]
 end = words.index("--")
@@ -24,9 +24,10 @@ while True:
         break
     for question, answer in answers.items():
         if seen.lower().endswith(question.encode()):
-            while "password" in question and termios.tcgetattr(terminal)[3] & termios.ECHO:
+            while ("password" in question or "access_key)" in question) and termios.tcgetattr(terminal)[3] & termios.ECHO:
                 time.sleep(0.01)
             os.write(terminal, answer.encode() + b"\n")
+            break
 sys.stdout.buffer.write(seen)
 sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
 "#;

@@ -80,6 +80,7 @@ pub async fn sheet(
         folder: inventory.folder,
         home: inventory.home,
         scope,
+        repositories: runbook.repositories.clone(),
         hosts: inventory.hosts,
         logins,
         clusters: inventory.clusters,

@@ -1,11 +1,13 @@
 //! Writes a first inventory and runbook from the hosts, clusters and Compose projects that the user already has.
 //! [`backups`] goes on from there, up to a nightly backup.
 
+pub mod access;
 mod ansible;
 pub mod backups;
 mod discover;
 mod inspect;
 mod render;
+mod repositories;
 mod scheme;
 mod vault;
 

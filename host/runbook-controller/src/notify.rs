@@ -80,7 +80,7 @@ pub(crate) fn shorten(text: &str, limit: usize) -> String {
 }
 
 /// Removes the user name and password from an address, so that it can be logged.
-fn without_password(address: &str) -> String {
+pub(crate) fn without_password(address: &str) -> String {
     let Some((scheme, rest)) = address.split_once("://") else { return address.to_owned() };
     let host = rest.find(['/', '?', '#']).unwrap_or(rest.len());
     let start = rest[..host].rfind('@').map_or(0, |at| at + 1);

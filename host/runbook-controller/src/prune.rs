@@ -105,6 +105,8 @@ fn prune(age_ms: u64, marker: Option<&str>) -> Result<PruneResult, ControllerErr
             _ => pruned.open.push((*name).clone()),
         }
     }
+    let removed = Receipts::at(dirs::receipts()?).remove_superseded(now.saturating_sub(age_ms));
+    removed.map_err(|error| ControllerError::internal(format!("old receipts can't be removed: {error}")))?;
     Ok(pruned)
 }
 

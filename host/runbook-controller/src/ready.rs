@@ -87,9 +87,10 @@ async fn run_checks(
     limits: &AgeLimits,
     frontend: &Frontend,
 ) -> Result<Vec<ReadyCheck>, ControllerError> {
-    let loaded = load::load(file, FileCheck::Strict, frontend)?;
-    let (name, runbook) = (loaded.runbook.name.clone(), loaded.runbook.clone());
+    let mut loaded = load::load(file, FileCheck::Strict, frontend)?;
     let mut values = InputValues { given: vars.iter().cloned().collect(), ..InputValues::default() };
+    loaded.runbook.use_repositories(&mut values.given);
+    let (name, runbook) = (loaded.runbook.name.clone(), loaded.runbook.clone());
     let mut checks = vec![ReadyCheck::good("runbook", "no mistakes")];
     if let Some(corrections) = Corrections::missing_in(file) {
         checks.push(ReadyCheck::bad(Readiness::Doubtful, "recovery", corrections.message(), corrections.advice()));

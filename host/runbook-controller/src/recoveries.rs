@@ -122,22 +122,23 @@ impl Recovery {
             labels.extend(self.included().next().map(|_| DEFAULT_LABEL));
             provide_hosts(&labels, frontend, report)?;
         }
-        self.write(&text, report)
+        self.write(&file, &text, report)
     }
 
     /// Copies the recovery without questions, with another default for some inputs, and with the edits of `adapt`. An
     /// existing copy is kept.
     pub(crate) fn copy_with(
         &self,
+        file: &str,
         defaults: &Table,
         adapt: &dyn Fn(String) -> String,
         report: &dyn Fn(CopyEvent<'_>),
     ) -> Result<(), ControllerError> {
-        if Path::new(&self.file()).exists() {
-            report(CopyEvent::Kept(&self.file()));
+        if Path::new(file).exists() {
+            report(CopyEvent::Kept(file));
             return Ok(());
         }
-        self.write(&adapt(answers::fill_in(self.text, &Table::new(), defaults, &|_| Ok(String::new()))?), report)
+        self.write(file, &adapt(answers::fill_in(self.text, &Table::new(), defaults, &|_| Ok(String::new()))?), report)
     }
 
     /// Returns the other recoveries that it runs as steps.
@@ -167,10 +168,9 @@ impl Recovery {
         found
     }
 
-    fn write(&self, text: &str, report: &dyn Fn(CopyEvent<'_>)) -> Result<(), ControllerError> {
-        let (file, extra_files) = (self.file(), &self.extra_files);
+    fn write(&self, file: &str, text: &str, report: &dyn Fn(CopyEvent<'_>)) -> Result<(), ControllerError> {
         let text = origin::with_record(text, self.name, self.newest().number);
-        for (path, text) in *extra_files {
+        for (path, text) in self.extra_files {
             // Several recoveries of one site share an inventory.
             if Path::new(path).exists() {
                 report(CopyEvent::Kept(path));
@@ -180,11 +180,11 @@ impl Recovery {
             report(CopyEvent::Wrote(path));
         }
         for included in self.included().filter(|it| !Path::new(&it.file()).exists()) {
-            included.write(included.text, &|_| {})?;
+            included.write(&included.file(), included.text, &|_| {})?;
             report(CopyEvent::Wrote(&included.file()));
         }
-        files::write_new(&file, &text)?;
-        report(CopyEvent::WroteRunbook(&file));
+        files::write_new(file, &text)?;
+        report(CopyEvent::WroteRunbook(file));
         Ok(())
     }
 }

@@ -27,8 +27,8 @@ pub use calendar::ScheduleTime;
 pub use cronjob::cronjob_manifest;
 pub use install::{InstalledJob, prepare_install};
 pub use retry::{JobAttempt, retry_if_due};
-pub(crate) use systemd::runbook_of_service;
 pub use systemd::{SystemdUnits, write_units};
+pub(crate) use systemd::{runbook_of_service, stored_secrets};
 pub use update::jobs_on_hosts;
 
 /// Describes what to schedule.

@@ -3,6 +3,7 @@
 //! Nothing here connects to a target.
 
 mod foresight;
+mod repositories;
 mod selection;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,10 +76,11 @@ pub(crate) async fn prepare_without_secrets(
     vars: &[(String, String)],
     frontend: &Frontend,
 ) -> Result<Session, ControllerError> {
-    let loaded = load::load(file, FileCheck::Exists, frontend)?;
+    let (mut loaded, mut given) = (load::load(file, FileCheck::Exists, frontend)?, vars.iter().cloned().collect());
+    loaded.runbook.use_repositories(&mut given);
     let secrets = loaded.runbook.inputs.iter().filter(|input| input.kind == InputType::Secret);
     let secrets = secrets.map(|input| (input.name.clone(), inputs::placeholder(&input.name))).collect();
-    let values = InputValues { given: vars.iter().cloned().collect(), secrets };
+    let values = InputValues { given, secrets };
     prepare_loaded(loaded, &values, StepSelection::default(), file, frontend).await
 }
 
@@ -121,7 +123,8 @@ pub(crate) async fn prepare_loaded(
     file: &Path,
     frontend: &Frontend,
 ) -> Result<Session, ControllerError> {
-    let LoadedRunbook { runbook, mut catalog, folder, home, .. } = loaded;
+    let (LoadedRunbook { mut runbook, mut catalog, folder, home, .. }, values) = (loaded, &mut values.clone());
+    runbook.use_repositories(&mut values.given);
     // Grants are checked first, so that nobody types a secret for a run that is then refused.
     consent::require(&runbook, &mut catalog, frontend)?;
     let read = inputs::read(&runbook, values, &folder, &home, frontend);

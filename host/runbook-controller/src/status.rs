@@ -11,15 +11,17 @@ mod items;
 mod jobs;
 mod lists;
 mod nights;
+mod open;
 mod outline;
 mod receipts;
+mod repositories;
 mod schedules;
 mod verdict;
 
 use std::path::Path;
 
 use jiff::Timestamp;
-use runbook_report::status::{Fact, FactState, ItemKind, Status, StatusItem};
+use runbook_report::status::{Fact, FactState, Status};
 
 use crate::error::ControllerError;
 use crate::freshness::AgeLimits;
@@ -30,6 +32,8 @@ use verdict::{Urgency, Verdict};
 
 pub use export::{export, leave_result};
 pub use fetch::refresh;
+pub use open::export_repositories;
+pub(crate) use open::{OpenedRepository, open};
 pub use outline::runbooks_in;
 
 /// Gathers the status from stored results. It contacts nothing, and doesn't change the current folder.
@@ -48,10 +52,14 @@ pub fn gather(folder: &Path) -> Result<Status, ControllerError> {
     let runbooks = lists::runbooks(&evidence, &mut verdict);
     let runs = lists::runs(&evidence, &mut verdict);
 
+    let repositories = repositories::judge(&evidence, &mut verdict);
+
     let attention = verdict.finish();
-    let sentence = attention.first().map_or_else(|| all_is_well(&items, &unprotected), |first| first.text.clone());
-    let as_of = Timestamp::now().to_zoned(zone).strftime("%Y-%m-%d %H:%M %Z").to_string();
-    Ok(Status { sentence, at: now, as_of, attention, dates: calendar.dates, items, unprotected, jobs, runbooks, runs })
+    let of_items = items.iter().flat_map(|item| [&item.backup, &item.restore]);
+    let facts = of_items.chain(&unprotected).chain(repositories.iter().flat_map(|it| &it.facts).map(|(_, fact)| fact));
+    let sentence = attention.first().map_or_else(|| all_is_well(facts), |first| first.text.clone());
+    let (as_of, dates) = (Timestamp::now().to_zoned(zone).strftime("%Y-%m-%d %H:%M %Z").to_string(), calendar.dates);
+    Ok(Status { sentence, at: now, as_of, attention, dates, items, unprotected, repositories, jobs, runbooks, runs })
 }
 
 /// Stops expecting backups of these subjects, until they're saved again.
@@ -90,12 +98,8 @@ pub fn age_limits(runbook: &Path) -> AgeLimits {
     evidence.and_then(Result::ok).map(|evidence| evidence.age_limits()).unwrap_or_default()
 }
 
-/// Returns the first sentence if nothing needs attention. It doesn't pass over the facts that are unknown.
-fn all_is_well(items: &[StatusItem], unprotected: &[Fact]) -> String {
-    // Stacks and datasets repeat the other facts of their host.
-    let targets = items.iter().filter(|item| matches!(item.kind, ItemKind::Host | ItemKind::Cluster));
-    let of_targets = targets.flat_map(|item| [&item.recovery, &item.drift].into_iter().chain(&item.reach));
-    let facts = items.iter().flat_map(|item| [&item.backup, &item.restore]).chain(of_targets).chain(unprotected);
+/// Returns the first sentence if nothing needs attention. It doesn't pass over unknown facts about the data.
+fn all_is_well<'f>(facts: impl Iterator<Item = &'f Fact>) -> String {
     match facts.filter(|fact| fact.state == FactState::Unknown).count() {
         0 => "All is well.".to_owned(),
         1 => "All is well, except that 1 fact below isn't known.".to_owned(),

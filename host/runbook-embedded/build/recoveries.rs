@@ -7,13 +7,14 @@ use std::{fs, io};
 
 /// The pages in `docs/guides/` that describe several recoveries, each after the start of their names. Any other
 /// recovery has the page of its own name.
-const SHARED_PAGES: [(&str, &str); 6] = [
+const SHARED_PAGES: [(&str, &str); 7] = [
     ("claims-", "claims"),
     ("cluster-", "cluster"),
     ("compose-", "compose-host"),
     ("dr-site-", "dr-site"),
     ("network-controller", "network-controller"),
     ("proxmox-guests-", "proxmox-guests"),
+    ("repository-", "repositories"),
 ];
 
 /// Returns the list of recoveries. A recovery is a file directly in `runbooks/` that has steps. Its

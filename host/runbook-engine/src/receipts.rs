@@ -1,15 +1,17 @@
 //! Stores receipts across runs. A receipt proves that a backup exists: last night's lets tonight's migration begin.
 
 use std::collections::HashMap;
+use std::fs::File;
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use runbook_model::event::Receipt;
+use runbook_model::manifest::description::{BACKUP_FAULT, TEST_FAULT};
 
 use crate::sync::lock;
 
-/// The receipts of this installation, in an append-only file of JSON lines.
+/// The receipts of this installation, in a file of JSON lines.
 #[derive(Default)]
 pub struct Receipts {
     file: Option<PathBuf>,
@@ -36,6 +38,7 @@ impl Receipts {
         };
         let mut line = serde_json::to_string(receipt).map_err(std::io::Error::other)?;
         line.push('\n');
+        let _folder = lock_folder(file)?;
         let mut file = std::fs::OpenOptions::new().create(true).read(true).append(true).mode(0o600).open(file)?;
         if is_cut(&file)? {
             // Otherwise the receipt would continue the broken line, and be lost with it.
@@ -43,6 +46,38 @@ impl Receipts {
         }
         file.write_all(line.as_bytes())?;
         file.sync_data()
+    }
+
+    /// Removes the receipts of data from before a time, if two later ones of their series have newer data.
+    ///
+    /// # Errors
+    ///
+    /// The file can't be read or replaced.
+    pub fn remove_superseded(&self, before: u64) -> std::io::Result<()> {
+        use std::os::unix::fs::OpenOptionsExt as _;
+        let Some(file) = self.file.as_ref().filter(|file| file.exists()) else { return Ok(()) };
+        let folder = lock_folder(file)?;
+        let (text, mut later) = (runbook_files::read_data_to_string(file)?, HashMap::<_, Vec<u64>>::new());
+        let is_needed = |line: &&str| {
+            let Ok(it) = serde_json::from_str::<Receipt>(line) else { return true };
+            // The reason of a fault is in `known_by`, and differs each time.
+            let way = it.known_by.filter(|_| ![BACKUP_FAULT, TEST_FAULT].contains(&&*it.kind));
+            let times = later.entry((it.kind, it.subject, it.place.target, way)).or_default();
+            times.push(it.made_at);
+            it.made_at >= before || times.iter().filter(|at| **at >= it.made_at).nth(2).is_none()
+        };
+        let kept = Vec::from_iter(text.split_inclusive('\n').rev().filter(is_needed));
+        let kept = String::from_iter(kept.into_iter().rev());
+        // An SD card shouldn't get the whole file every night.
+        if kept.len() >= text.len() / 4 * 3 {
+            return Ok(());
+        }
+        let new = file.with_extension("new");
+        let mut copy = File::options().create(true).write(true).truncate(true).mode(0o600).open(&new)?;
+        copy.write_all(kept.as_bytes())?;
+        copy.sync_data()?;
+        std::fs::rename(new, file)?;
+        folder.sync_all()
     }
 
     /// Returns the receipts of a kind, and of a subject if one is given, in the order in which they were issued.
@@ -79,8 +114,16 @@ impl Receipts {
     }
 }
 
+/// Keeps other processes from writing to the file, until the result is dropped.
+fn lock_folder(file: &Path) -> std::io::Result<File> {
+    let folder = File::open(file.with_file_name("."))?;
+    // NFS can't lock folders.
+    let _ = folder.lock();
+    Ok(folder)
+}
+
 /// True if a crash has cut off the last line of a file.
-fn is_cut(file: &std::fs::File) -> std::io::Result<bool> {
+fn is_cut(file: &File) -> std::io::Result<bool> {
     use std::os::unix::fs::FileExt as _;
     let Some(last) = file.metadata()?.len().checked_sub(1) else { return Ok(false) };
     let mut end = [0];
@@ -120,6 +163,10 @@ mod tests {
         assert_eq!(of("backup", Some("b")), [7]);
         assert_eq!(of("backup", None), [5, 9, 7, 11], "a line that was cut takes no other one along");
         assert!(of("snapshot", None).is_empty());
+
+        (12..20).for_each(|at| receipts.add(&receipt("a", at)).expect("kept"));
+        receipts.remove_superseded(17).expect("replaced");
+        assert_eq!(of("backup", None), [7, 11, 17, 18, 19]);
     }
 
     #[test]

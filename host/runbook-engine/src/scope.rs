@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 
 use runbook_language::expr::{self, ExprError, HostView, InstanceView, Items, RunView, Scope};
-use runbook_language::plan::{Block, Runbook, Step, StepOnFailure};
+use runbook_language::plan::{Block, Repository, Runbook, Step, StepOnFailure};
 use runbook_model::event::{Instance, StepOutcome};
 use runbook_model::grant::NeedsReceipt;
 use serde_json::{Map, Value};
@@ -73,6 +73,7 @@ impl NotRun {
 /// One run of the main runbook or of an included one, with the results of its steps so far.
 pub(crate) struct Level<'a> {
     pub(crate) runbook: &'a Runbook,
+    repositories: &'a [Repository],
     /// The path of the including step with a trailing `/`. It's empty for the main runbook.
     prefix: String,
     /// The absolute path of the runbook's directory. Paths on the controller are relative to it.
@@ -111,6 +112,7 @@ impl<'a> Level<'a> {
         let host_indexes = inputs.hosts.iter().enumerate().map(|(index, host)| (host.name.clone(), index)).collect();
         Self {
             runbook,
+            repositories: &runbook.repositories,
             prefix: String::new(),
             folder: options.folder.clone(),
             home: options.home.clone(),

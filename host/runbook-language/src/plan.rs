@@ -5,6 +5,7 @@
 
 mod input;
 mod inventory;
+mod repository;
 mod step;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,7 @@ use serde_json::{Map, Value};
 
 pub use input::{InputDef, InputFrom, InputType};
 pub use inventory::{Become, BecomeMethod, Cluster, Host, Kubeconfig, Transport};
+pub use repository::{Repository, is_repository_input};
 pub use step::{Confirm, On, OnUnreachable, Require, Retry, RoleOn, Step, StepOnFailure, UndoMode, Uses, no_action};
 
 /// A validated runbook.
@@ -69,6 +71,9 @@ pub struct Runbook {
     /// The settings for rehearsals.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rehearse: Option<Rehearse>,
+    /// The repositories of the inventory. Only the outermost runbook has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub repositories: Vec<Repository>,
 }
 
 impl Runbook {

@@ -24,7 +24,9 @@ use self::names::Names;
 use self::walk::{Level, SheetStep, Walk};
 use crate::report::{html, markdown, template};
 use runbook_language::expr::Scope;
-use runbook_language::plan::{Cluster, Host, InputDef, InputFrom, InputType, Kubeconfig, Runbook, Transport, Waits};
+use runbook_language::plan::{
+    Cluster, Host, InputDef, InputFrom, InputType, Kubeconfig, Repository, Runbook, Transport, Waits,
+};
 use runbook_model::event::{Instance, Record};
 use runbook_model::manifest::Action;
 
@@ -96,6 +98,8 @@ pub struct SheetLogin {
 
 /// The data for a sheet, besides the runbook.
 pub struct SheetSource {
+    /// The repositories of the inventory.
+    pub repositories: Vec<Repository>,
     /// The formatted time of printing.
     pub printed_at: String,
     /// The version of the program.

@@ -34,6 +34,8 @@ pub struct Status {
     pub items: Vec<StatusItem>,
     /// The things that no backup has.
     pub unprotected: Vec<Fact>,
+    /// The repositories, as they were last opened.
+    pub repositories: Vec<RepositoryStatus>,
     /// The scheduled jobs.
     pub jobs: Vec<JobStatus>,
     /// The runbooks of the folder.
@@ -145,6 +147,15 @@ pub struct StatusItem {
     pub nights: Vec<Night>,
     /// The names of the unfinished runs that use it.
     pub unfinished: Vec<String>,
+}
+
+/// A repository of backups.
+#[derive(Debug, Serialize)]
+pub struct RepositoryStatus {
+    /// Its name, if the inventory declares it, and its address.
+    pub name: String,
+    /// The findings, each with its label.
+    pub facts: Vec<(&'static str, Fact)>,
 }
 
 /// A scheduled job.

@@ -22,10 +22,17 @@ look_snapshots_of() {
 
 json_list='\[("([^"\\]|\\.)*",?)*\]'
 
+# restic would go on trying a wrong bucket or key for a quarter of an hour.
+check_server() {
+  timeout -s KILL 30 restic --no-lock --no-cache cat config > /dev/null 2> "$scratch" || [ $? != 137 ] ||
+    fail "restic gave up after 30 seconds. $(head -n 1 "$scratch")"
+}
+
 # list_snapshots PATTERN OPTION...
 list_snapshots() {
   pattern='"(time|hostname|id|original|parent)":"[^"]*"|"tags":'"$json_list|$1"
   shift
+  case ${RESTIC_REPOSITORY:-/} in /* | local:* | sftp:*) ;; *) check_server ;; esac
   read_repository snapshots --json "$@" > "$scratch"
   grep -oE "$pattern" "$scratch" || grep -qxE '\[\]|null' "$scratch"
 }
@@ -87,11 +94,12 @@ look_snapshot_exists() {
 known_repositories=/var/lib/runbook-backup/.repositories
 repository_digest() { printf %s "$RESTIC_REPOSITORY" | sha256sum; }
 
+# create_repository OPTION...
 create_repository() {
   ! grep -qsxF "$(repository_digest)" "$known_repositories" ||
     fail "the repository of earlier backups is gone: is its disk mounted? To start a new one, remove $known_repositories"
   # Another host may be creating it, too.
-  restic init > /dev/null || read_repository cat config > /dev/null
+  restic init "$@" > /dev/null || read_repository cat config > /dev/null
 }
 
 # when_unlocked COMMAND...: tries again for up to ten minutes while somebody else has locked the repository.
@@ -117,7 +125,35 @@ write_marker() {
 record_proof() { when_unlocked write_marker "$@"; }
 
 # forget_snapshots ID...: removes them, and then the data that no snapshot has any more.
-forget_snapshots() { when_unlocked restic forget --prune -- "$@"; }
+forget_snapshots() {
+  ! (when_unlocked restic forget --prune -- "$@") || return 0
+  grep -qi 'no space\|quota' "$scratch.said"
+  # On a full disk, restic can write neither its lock nor its index.
+  on_storage rm runbook-reserve || :
+  when_unlocked restic forget -- "$@"
+  when_unlocked restic prune --max-repack-size 0
+}
+
+# on_storage COMMAND ARG...: runs a command of sftp in the folder of a local or SFTP repository. It fails for others.
+on_storage() (
+  place=${RESTIC_REPOSITORY#local:}
+  case $place in
+    /*)
+      verb=$1
+      shift
+      cd "$place" && case $verb in put) cp "$@" ;; rename) mv "$@" ;; df) df -Pk . ;; *) "$verb" "$@" ;; esac
+      exit ;;
+    sftp://*) folder=${place#sftp://*/}; server=${place%"/$folder"} ;;
+    sftp:*) place=${place#sftp:}; folder=${place#*:} server=${place%%:*} ;;
+    *) exit 1 ;;
+  esac
+  printf 'cd "%s"\n%s\n' "$folder" "$*" | timeout 120 sftp -q -b - -- "$server"
+)
+
+# Prints the free bytes on the repository's disk, if they can be known.
+look_repository_room() {
+  on_storage df | awk '/Avail/ { at = /Mounted/ ? 4 : 3; getline; if ($(at - 2) > 0) printf "%.0f\n", 1024 * $at }'
+}
 
 look_snapshots_are_gone() {
   read_repository list snapshots > "$scratch"

@@ -24,4 +24,4 @@ pub mod snapshots;
 pub mod time;
 pub mod words;
 
-pub use restic::{STACK_LIST, TOO_OLD, Trouble, is_current};
+pub use restic::{STACK_LIST, TOO_OLD, Trouble, is_at_least, is_current};

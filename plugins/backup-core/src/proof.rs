@@ -101,6 +101,8 @@ pub struct Proof {
     pub has_failed: bool,
     /// True if no part of the backup was left out.
     pub is_whole: bool,
+    /// True if the data came from the second copy.
+    pub is_of_copy: bool,
     /// The stacks that became healthy.
     pub stacks: Vec<String>,
     /// The stacks of which only the files and databases were checked.
@@ -114,6 +116,7 @@ impl Proof {
         let tags = [TAG.to_owned(), format!("{}={}", if self.has_failed { "failed" } else { "of" }, self.of)]
             .into_iter()
             .chain(self.is_whole.then(|| "whole".to_owned()))
+            .chain(self.is_of_copy.then(|| "copy".to_owned()))
             .chain(self.stacks.iter().map(|stack| format!("stack={stack}")))
             .chain(self.data_only.iter().map(|stack| format!("data={stack}")));
         [format!("--host={}", host(name))].into_iter().chain(tags.map(|tag| format!("--tag={tag}"))).collect()
@@ -143,8 +146,14 @@ impl Marker {
         let values = |key: &str| Vec::from_iter(tags.iter().filter_map(|it| it.strip_prefix(key)).map(str::to_owned));
         let has_failed = !values("failed=").is_empty();
         let of = values(if has_failed { "failed=" } else { "of=" }).pop().filter(|of| has(TAG) && !of.is_empty())?;
-        let proof =
-            Proof { of, has_failed, is_whole: has("whole"), stacks: values("stack="), data_only: values("data=") };
+        let proof = Proof {
+            of,
+            has_failed,
+            is_whole: has("whole"),
+            is_of_copy: has("copy"),
+            stacks: values("stack="),
+            data_only: values("data="),
+        };
         Some(Self { id: id.to_owned(), seconds: time::parse(made)?, proof })
     }
 }
@@ -154,6 +163,12 @@ pub fn open_failure(markers: &[Marker]) -> Option<&Marker> {
     markers.iter().rfind(|it| it.proof.has_failed || it.proof.is_whole).filter(|it| it.proof.has_failed)
 }
 
+/// True if the next test restore is that of the second copy. The two take turns, but one that has failed keeps its turn.
+pub fn is_turn_of_copy(markers: &[Marker]) -> bool {
+    let last = markers.iter().rfind(|it| it.proof.has_failed || it.proof.is_whole);
+    last.is_some_and(|it| it.proof.is_of_copy == it.proof.has_failed)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -161,7 +176,8 @@ mod tests {
     #[test]
     fn a_marker_is_read_as_it_was_written() {
         let (stacks, data_only) = (vec!["whole".to_owned(), "b".to_owned()], vec!["vpn".to_owned()]);
-        let proof = Proof { of: "ab12".to_owned(), has_failed: false, is_whole: false, stacks, data_only };
+        let proof =
+            Proof { of: "ab12".to_owned(), has_failed: false, is_whole: false, is_of_copy: true, stacks, data_only };
         let options = proof.options("nas");
         assert_eq!(options[0], "--host=nas.proof");
         let tags: Vec<String> = options.iter().filter_map(|it| it.strip_prefix("--tag=")).map(str::to_owned).collect();

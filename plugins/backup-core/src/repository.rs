@@ -16,6 +16,9 @@ pub fn data_folder(name: &str) -> String {
     format!("/var/lib/runbook-backup/{name}/data")
 }
 
+/// The free bytes below which a repository's disk counts as full. restic writes several packs of 16 MB at a time.
+pub const LEAST_ROOM: u64 = 128_000_000;
+
 /// The inputs that say which repository is meant, and which backups in it.
 #[derive(Clone)]
 pub struct Key {
@@ -60,6 +63,8 @@ pub struct Repository<'a> {
     pub site: Site<'a>,
     /// The key.
     pub key: Key,
+    /// For the second copy, which the host can only read: the first one, with the records of test restores.
+    first: Option<Box<(Self, Snapshots)>>,
 }
 
 impl<'a> Repository<'a> {
@@ -69,7 +74,25 @@ impl<'a> Repository<'a> {
         site.env.extend(key.env.clone());
         site.env.insert("RESTIC_REPOSITORY".to_owned(), key.repository.clone());
         site.env.insert("RESTIC_PASSWORD".to_owned(), key.password.clone());
-        Self { site, key }
+        Self { site, key, first: None }
+    }
+
+    /// Returns the one of the two copies whose test restore is due.
+    pub fn in_turn(self, copy: Option<&Text>) -> Result<Self> {
+        let Some(copy) = copy.filter(|it| !it.is_empty()) else { return Ok(self) };
+        let [listed] = self.site.look_at([Self::snapshots_job()])?;
+        let all = self.snapshots(&listed)?;
+        if !proof::is_turn_of_copy(&all.markers(&self.key.name)) {
+            return Ok(self);
+        }
+        warn!("this test restore is of the second copy: {copy}");
+        let second = Self::new(&self.site, Key { repository: copy.clone(), ..self.key.clone() });
+        Ok(Self { first: Some(Box::new((self, all))), ..second })
+    }
+
+    /// Returns the free bytes on its disk. Only folders and SFTP servers tell them.
+    pub fn free_room(&self) -> Result<Option<u64>> {
+        Ok(self.site.lines(Job::new("look_repository_room"))?.concat().parse().ok())
     }
 
     /// Returns the repository as a new machine sees it: without the host's cache, which would hide damage.
@@ -207,6 +230,9 @@ impl<'a> Repository<'a> {
 
     /// Writes a marker, or warns that it can't.
     fn record(&self, all: &Snapshots, night: &Snapshot, proof: Proof) -> Result<()> {
+        if let Some((first, all)) = self.first.as_deref() {
+            return first.record(all, night, Proof { is_of_copy: true, ..proof });
+        }
         let options = Proof { of: night.lasting_id().to_owned(), ..proof }.options(&self.key.name);
         let number = format!("--tag={}", all.next_tag(&proof::host(&self.key.name)));
         let job = Job::new("record_proof").args(options).arg(number);

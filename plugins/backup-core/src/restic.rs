@@ -8,8 +8,13 @@ pub const TOO_OLD: &str = "restic is older than 0.14: add a step with system/bac
 
 /// True if `restic version` says 0.14 or newer. Older ones can't open today's repositories, and ignore `!` in patterns.
 pub fn is_current(line: &str) -> bool {
+    is_at_least(line, 14)
+}
+
+/// True if `restic version` says 0.`minor` or newer.
+pub fn is_at_least(line: &str, minor: u32) -> bool {
     let numbers = line.strip_prefix("restic ").unwrap_or_default().split('.').map_while(|it| it.parse::<u32>().ok());
-    numbers.ge([0, 14])
+    numbers.ge([0, minor])
 }
 
 /// The reason why a repository didn't open.

@@ -176,6 +176,8 @@ pub(crate) struct Prove {
     /// Each item is restored into a new folder in this one, and removed again. One that is too large for it is only read.
     #[input(default = "/var/lib/runbook-backup")]
     pub(crate) scratch: TargetPath,
+    /// A second copy that this host can read. Test restores take turns between the two. By default, that of the inventory.
+    pub(crate) copy_repository: Option<Text>,
 }
 
 /// The inputs of `prune`.

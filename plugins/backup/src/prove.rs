@@ -31,7 +31,9 @@ pub(crate) fn converge(input: Prove) -> Result<Proven> {
     let machine = Machine::target("host")?;
     check("paths", &input.paths)?;
     check_databases(&input.databases)?;
-    let backups = Backups::new(&machine, input.key(), &input.tags);
+    let mut backups = Backups::new(&machine, input.key(), &input.tags);
+    backups.repository =
+        backups.repository.in_turn(input.copy_repository.as_ref().filter(|_| input.snapshot.is_none()))?;
     let mut cold = backups.clone();
     cold.repository = cold.repository.without_cache();
     let all = cold.all()?;

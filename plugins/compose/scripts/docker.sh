@@ -216,10 +216,14 @@ remove_containers() {
 
 # hold_container stop|pause CONTAINER: until the job ends. A note lets release_containers end it after a crash, too.
 hold_container() {
-  printf '%s %s\n' "$1" "$2" >> "$notes/held"
+  how=$1
+  [ "$1 $(docker inspect --format '{{.HostConfig.RestartPolicy.Name}}' "$2")" != 'stop unless-stopped' ] || how=unless-stopped
+  printf '%s %s\n' "$how" "$2" >> "$notes/held"
   sync "$notes/held"
   trap release_containers EXIT
   trap 'exit 143' HUP INT TERM
+  # With this policy, Docker itself starts it after a power cut.
+  [ "$how" != unless-stopped ] || docker update --restart always "$2" > /dev/null
   docker "$1" "$2" > /dev/null
 }
 
@@ -236,11 +240,11 @@ release_containers() {
   stuck=
   while read -r how name; do
     [ "$how" != pause ] || docker unpause "$name" > /dev/null 2>&1 || :
-    docker start "$name" > /dev/null || is_removed "$name" || stuck="$stuck $name"
-  done < "$notes/held"
+    docker start "$name" > /dev/null && { [ "$how" != unless-stopped ] || docker update --restart "$how" "$name" > /dev/null; } ||
+      is_removed "$name" || { stuck="$stuck $name"; echo "$how $name"; }
+  done < "$notes/held" > "$scratch.stuck"
   # The next night tries them again.
-  # shellcheck disable=SC2086 # Each name is a word.
-  if [ -z "$stuck" ]; then rm "$notes/held"; else printf 'stop %s\n' $stuck | sort -u > "$notes/held"; fi
+  if [ -z "$stuck" ]; then rm "$notes/held"; else sort -u "$scratch.stuck" > "$notes/held"; fi
   [ -z "$stuck" ] || fail "these containers were stopped for the backup, and don't start again:$stuck"
 }
 

@@ -36,6 +36,10 @@ pub(crate) const IN_MEMORY: &str = "it's only in memory";
 /// The reason for leaving out a mount whose source is gone.
 pub(crate) const MISSING: &str = "it doesn't exist";
 
+/// The reasons for leaving out what the user has named.
+pub(crate) const EXCLUDED: &str = "in `exclude`";
+pub(crate) const EXCEPTED: &str = "in `except`";
+
 /// The room that a restore into a sandbox leaves to the live stacks.
 const RESERVE: u64 = 256 << 20;
 

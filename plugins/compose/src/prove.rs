@@ -30,6 +30,8 @@ wanted_with_key! {
     /// The sandbox is a new folder in this one, and is removed afterwards. With little room, the stacks take turns.
     #[input(default = "/var/lib/runbook-compose")]
     scratch: TargetPath,
+    /// A second copy that this host can read. Test restores take turns between the two. By default, that of the inventory.
+    copy_repository: Option<Text>,
 }
 
 /// What later steps can refer to. In a plan nobody sees it.
@@ -56,7 +58,8 @@ pub(crate) struct Proven {
 pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     let machine = Machine::target("host")?;
     let (host, _) = Site::even_in_a_plan(&machine, kit::DOCKER)?;
-    let repository = Repository::new(&host, wanted.key());
+    let copy = wanted.copy_repository.as_ref().filter(|_| !wanted.choice.describe && wanted.choice.night.is_empty());
+    let repository = Repository::new(&host, wanted.key()).in_turn(copy)?;
     let cold = if wanted.choice.describe { repository.clone() } else { repository.clone().without_cache() };
     let (all, backup, catalog) = open(&cold, &wanted.choice)?;
     let mut proven = Proven { snapshot: backup.id.clone(), time: backup.time.clone(), ..Proven::default() };

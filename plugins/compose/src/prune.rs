@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use runbook_backup_core::repository::LEAST_ROOM;
 use runbook_backup_core::retention::{Moment, Policy, spent_markers};
 use runbook_sdk::prelude::*;
 
@@ -19,10 +20,13 @@ const AT_A_TIME: usize = 4;
 wanted_with_key! {
     /// The backups to keep, such as "7 daily, 4 weekly, 12 monthly". There are also last, hourly and yearly.
     keep: String,
+    /// Removes nothing unless the repository's disk is full, as is wise after a failed backup.
+    #[input(default = false)]
+    only_if_full: bool,
 }
 
 /// The outputs of the step.
-#[derive(Output)]
+#[derive(Default, Output)]
 pub(crate) struct Pruned {
     /// The times of the backups that were removed.
     removed: Vec<String>,
@@ -36,6 +40,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Pruned> {
     let (host, is_outdated) = Site::even_in_a_plan(&machine, kit::RESTIC)?;
     let repository = Repository::new(&host, wanted.key());
     let name = &wanted.name;
+    if wanted.only_if_full && repository.free_room()?.is_none_or(|free| free >= LEAST_ROOM) {
+        return Ok(Pruned::default());
+    }
     let expects_backup = repository.is_about_to_change()?;
     let [listed] = repository.site.look_with(kit::RESTIC, [Repository::snapshots_job()])?;
     if expects_backup && repository.snapshots_if_any(&listed)?.is_none() {

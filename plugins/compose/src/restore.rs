@@ -42,7 +42,7 @@ use crate::words::list;
 pub(crate) struct Choice {
     /// The backup to take: a date such as "2026-12-24", a time such as "2026-12-24 03:00", or a snapshot's ID. If empty, the newest one.
     #[input(default = "")]
-    night: String,
+    pub(crate) night: String,
     /// Names of stacks. By default, all of them, and also the volumes and networks that no stack uses.
     #[input(default)]
     only: Vec<String>,

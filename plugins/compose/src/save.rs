@@ -17,7 +17,7 @@ use runbook_sdk::prelude::*;
 use self::items::Tonight;
 use crate::catalog::copies::Copies;
 use crate::catalog::earlier::{Earlier, Findings};
-use crate::catalog::{Catalog, SavedImages, data_folder};
+use crate::catalog::{Catalog, EXCEPTED, EXCLUDED, SYSTEM, SavedImages, data_folder};
 use crate::docker::Docker;
 use crate::files::Mounts;
 use crate::jobs::{Ended, Job, NOTES, Site, kit};
@@ -68,6 +68,8 @@ pub(crate) struct Saved {
     added: u64,
     /// What isn't saved, and why.
     not_saved: Vec<String>,
+    /// Those of its lines that are left out on purpose: excluded data, and the host's system.
+    waived: Vec<String>,
 }
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
@@ -181,8 +183,10 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
     } else {
         warn!("not saved: anything, since root's Docker has no containers or volumes");
     }
+    let waived =
+        left_out_lines(picture.catalog.left_out.iter().filter(|it| [SYSTEM, EXCLUDED, EXCEPTED].contains(&&*it.why)));
     let stacks = picture.catalog.stacks.into_iter().filter(|it| it.as_of.is_none()).map(|stack| stack.name).collect();
-    Ok(Saved { snapshot: made.id, stacks, added: made.added, not_saved })
+    Ok(Saved { snapshot: made.id, stacks, added: made.added, not_saved, waived })
 }
 
 /// Starts the containers that an earlier night has left standing. Returns the complaint if some don't start.

@@ -18,11 +18,13 @@ pub(crate) struct Wanted {
     /// Name of the backup, as in `datastore/save`.
     #[input(pattern = "^datastore_[A-Za-z0-9_.-]+$")]
     name: String,
+    /// A second copy that this host can read. Test restores take turns between the two. By default, that of the inventory.
+    copy_repository: Option<Text>,
 }
 
-pub(crate) fn converge(Wanted { login, name }: Wanted) -> Result<()> {
+pub(crate) fn converge(Wanted { login, name, copy_repository }: Wanted) -> Result<()> {
     let machine = Machine::target("host")?;
-    let repository = login.open(&machine, &name)?;
+    let repository = login.open(&machine, &name)?.in_turn(copy_repository.as_ref())?;
     let cold = repository.clone().without_cache();
     let [listed] = cold.site.look_at([Job::of("look_snapshots_of", [&name, &proof::host(&name)])])?;
     let all = cold.snapshots(&listed)?;

@@ -1,5 +1,7 @@
 //! `backup-tools`: a restic that is new enough, and the programs that minimal systems lack for it.
 
+use std::collections::BTreeMap;
+
 use runbook_sdk::prelude::*;
 
 use crate::upgrade::install;
@@ -21,6 +23,12 @@ const BUILDS: [(&str, &str, &str); 2] = [
 pub(crate) struct Wanted {
     /// The repository. One on SFTP needs `ssh`, and one behind HTTPS needs certificates.
     repository: Option<Text>,
+    /// Its further variables. A login in RESTIC_REST_USERNAME needs restic 0.17.
+    #[input(default)]
+    env: BTreeMap<String, Text>,
+    /// Requires restic 0.17, which a repair needs.
+    #[input(default = false)]
+    repair: bool,
     /// Also installs what the sandbox of `compose/prove` needs.
     #[input(default = false)]
     sandbox: bool,
@@ -36,7 +44,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let machine = Machine::target("host")?;
     let look = machine.cmd(["sh", "-c", LOOK, "backup-tools"]).privileged().reads(["package", "path:/usr"]);
     let found = look.observe()?.ok()?.lines();
-    let is_old = !found.first().is_some_and(|line| runbook_backup_core::is_current(line));
+    let oldest = if wanted.repair || wanted.env.contains_key("RESTIC_REST_USERNAME") { 17 } else { 14 };
+    let is_old = !found.first().is_some_and(|line| runbook_backup_core::is_at_least(line, oldest));
     let repository = wanted.repository.as_ref().map(Text::to_string).unwrap_or_default();
     let is_https =
         repository.contains("https:") || ["s3:", "b2:", "gs:", "azure:"].iter().any(|it| repository.starts_with(it));
@@ -50,9 +59,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     ];
     let missing = needs.into_iter().filter(|(name, _, is_needed)| *is_needed && !found.iter().any(|it| it == name));
     let purpose = if is_old {
-        "there is no restic 0.14 or newer, and getting one needs packages"
+        format!("there is no restic 0.{oldest} or newer, and getting one needs packages")
     } else {
-        "backups need packages"
+        "backups need packages".to_owned()
     };
     install(&machine, &Vec::from_iter(missing.map(|(_, package, _)| package))).context(purpose)?;
     if !is_old {
@@ -67,6 +76,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let (url, sha256) =
         url.zip(sha256).context(format!("restic is too old: give `url` and `sha256` of one for {arch}"))?;
     let get = machine.cmd(["sh", "-e", "-c", GET, "restic-get", &url, &sha256.to_ascii_lowercase()]).privileged();
-    let change = get.change(format!("install {url} as /usr/local/bin/restic, since there is no restic 0.14 or newer"));
+    let change =
+        get.change(format!("install {url} as /usr/local/bin/restic, since there is no restic 0.{oldest} or newer"));
     change.harmless().alters(["path:/usr/local/bin/restic"]).run().map(drop)
 }

@@ -89,6 +89,12 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     if new != old || is_ignored {
         let text: String = new.iter().flat_map(|line| [*line, "\n"]).collect();
         let file = files.file(&path).summary(format!("change the keys that let in as {user}"));
+        // The user may write it without root's help, and then can't give it to root's group again.
+        let is_roots = path == named && files.stat(&path).if_known()?.flatten().is_some_and(|it| it.group == "root");
+        let file = match accounts.as_ref().and_then(|it| it.user(&user)).filter(|_| is_roots && user != "root") {
+            Some(account) => file.group(account.gid.to_string()),
+            None => file,
+        };
         let file = if path == named || is_ignored { file.mode(0o600).owner(user) } else { file };
         match String::from_utf8(Original::bytes(&text)) {
             Ok(text) => file.text(text),

@@ -47,6 +47,12 @@ pub(crate) struct Status {
     /// Print the results of this runbook, for `--refresh` on another computer
     #[arg(long, value_name = "FILE", hide = true)]
     pub(crate) export: Option<PathBuf>,
+    /// Open the repositories of this runbook, for `--refresh` on another computer
+    #[arg(long, value_name = "FILE", hide = true)]
+    pub(crate) open: Option<PathBuf>,
+    /// Set one of its inputs
+    #[arg(long = "var", value_name = "NAME=VALUE", value_parser = name_and_value, hide = true, requires = "open")]
+    pub(crate) vars: Vec<(String, String)>,
 }
 
 /// The programs that can run throw-away machines.

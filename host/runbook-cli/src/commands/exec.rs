@@ -45,6 +45,7 @@ async fn start(args: args::Exec) -> Result<(u8, RunResult), ControllerError> {
     let scheduled = args.prune_after.map(|age| ScheduledRuns::of(&args.inputs.file, &age)).transpose()?;
     let (frontend, short) = frontend::with_output(args.inputs.json, args.detail.verbose);
     let session = session::prepare(&args.inputs.request(), &frontend).await?;
+    name_repositories(&session);
 
     let approvals = Approvals { all: args.yes, steps: args.approve };
     let options = StartOptions { approvals, abandon: args.abandon, faults, scheduled: scheduled.clone() };
@@ -57,6 +58,11 @@ async fn start(args: args::Exec) -> Result<(u8, RunResult), ControllerError> {
     // Old runs are also pruned after an error, which may have been a full disk.
     scheduled.inspect(ScheduledRuns::prune);
     shown
+}
+
+/// Says which repositories a plan or run uses, since the inventory and the command line can both choose them.
+pub(super) fn name_repositories(session: &session::Session) {
+    session.repositories().iter().for_each(|it| wrapped_status(&format!("repository: {it}")));
 }
 
 /// Runs a runbook as one part of another command, whose questions the user has answered. Returns the exit code.

@@ -1,10 +1,11 @@
 //! `runbook init`.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use runbook_controller::error::ControllerError;
 use runbook_controller::init::backups::{self, Nights};
-use runbook_controller::init::{self, HostReport, Scheme};
+use runbook_controller::init::{self, HostReport, Scheme, access};
 use runbook_controller::recoveries::{CopyEvent, Recovery};
 use runbook_controller::session::{self, SessionRequest};
 use runbook_controller::setup::Setup;
@@ -13,7 +14,7 @@ use runbook_model::exit_code;
 use super::exec::run_part;
 use super::schedule;
 use crate::display::{Styles, Width, hint, print, safe, status};
-use crate::{args, frontend, prompts};
+use crate::{args, error, frontend, prompts};
 
 /// The advice after each failure of the backup's setup.
 const AGAIN: &str = "once the cause is corrected, `runbook init --backups` goes on";
@@ -23,11 +24,12 @@ pub(crate) async fn run(args: args::Init) -> Result<u8, ControllerError> {
     use init::{INVENTORY_FILE, RUNBOOK_FILE};
 
     let (frontend, verbose) = (frontend::plain(), args.detail.verbose);
+    let programs = [args.program, vec![std::env::current_exe().map_err(ControllerError::internal)?]].concat();
     if args.access {
         return set_up_access(verbose).await;
     }
     if args.backups {
-        return set_up_all(backups::schemes(&frontend)?, verbose).await;
+        return set_up_all(backups::schemes(&frontend)?, &programs, verbose).await;
     }
 
     let asks = !args.yes && prompts::can_ask();
@@ -45,7 +47,7 @@ pub(crate) async fn run(args: args::Init) -> Result<u8, ControllerError> {
         }
     }
     if !agreed.is_empty() {
-        return set_up_all(agreed, verbose).await.map_err(|error| error.hint(AGAIN));
+        return set_up_all(agreed, &programs, verbose).await.map_err(|error| error.hint(AGAIN));
     }
     let inputs = args::Inputs::of(RUNBOOK_FILE);
     super::plan::run(args::Plan { inputs, detailed_exitcode: false, show_private: false, detail: args.detail }).await
@@ -92,7 +94,7 @@ async fn set_up_access(verbose: bool) -> Result<u8, ControllerError> {
     schemes.retain(|scheme| Path::new(&scheme.restore()).exists() || Path::new(scheme.save()).exists());
     let mut worst = None;
     for scheme in if schemes.is_empty() { vec![Scheme::Docker] } else { schemes } {
-        if let Some(setup) = backups::access(scheme, &frontend::plain()).await? {
+        if let Some(setup) = access::prepare(scheme, &frontend::plain()).await? {
             worst = worst.max(Some(run_part(setup, verbose).await?));
         }
     }
@@ -100,13 +102,25 @@ async fn set_up_access(verbose: bool) -> Result<u8, ControllerError> {
 }
 
 /// Sets up one backup after the other. A failure doesn't keep the others from theirs.
-async fn set_up_all(schemes: Vec<Scheme>, verbose: bool) -> Result<u8, ControllerError> {
-    let mut unfinished = Vec::new();
-    for scheme in &schemes {
+async fn set_up_all(schemes: Vec<Scheme>, programs: &[PathBuf], verbose: bool) -> Result<u8, ControllerError> {
+    let report = |event: CopyEvent<'_>| match event {
+        CopyEvent::WroteRunbook(file) => print(&format!("wrote {file}")),
+        CopyEvent::Kept(file) => print(&format!("kept {file}, which is there already")),
+        _ => {}
+    };
+    let announce = |scheme: &&Scheme| {
         if schemes.len() > 1 {
             heading(&format!("The backup of {}", scheme.subject()));
         }
-        match set_up_backup(*scheme, verbose).await? {
+    };
+    for scheme in schemes.iter().inspect(announce) {
+        backups::ask_and_write(*scheme, &frontend::plain(), &report).await?;
+    }
+    backups::ask_about_other_hosts(&frontend::plain())?;
+
+    let mut unfinished = Vec::new();
+    for scheme in schemes.iter().inspect(announce) {
+        match set_up_backup(*scheme, programs, verbose).await? {
             exit_code::SUCCESS => {}
             exit_code::CANCELLED => return Ok(exit_code::CANCELLED),
             code => unfinished.push((code, scheme.subject())),
@@ -119,21 +133,14 @@ async fn set_up_all(schemes: Vec<Scheme>, verbose: bool) -> Result<u8, Controlle
 }
 
 /// Goes from an inventory to a backup that is proven and scheduled.
-async fn set_up_backup(scheme: Scheme, verbose: bool) -> Result<u8, ControllerError> {
+async fn set_up_backup(scheme: Scheme, programs: &[PathBuf], verbose: bool) -> Result<u8, ControllerError> {
     let frontend = frontend::plain();
     let stop = |code: u8, state: &str| {
         hint(AGAIN);
         print(state);
         Ok(code)
     };
-    let report = |event: CopyEvent<'_>| match event {
-        CopyEvent::WroteRunbook(file) => print(&format!("wrote {file}")),
-        CopyEvent::Kept(file) => print(&format!("kept {file}, which is there already")),
-        _ => {}
-    };
-    backups::ask_and_write(scheme, &frontend, &report).await?;
-
-    if let Some(setup) = backups::access(scheme, &frontend).await? {
+    if let Some(setup) = access::prepare(scheme, &frontend).await? {
         heading("Access to the repository");
         match run_part(setup, verbose).await? {
             exit_code::SUCCESS => {}
@@ -153,19 +160,30 @@ async fn set_up_backup(scheme: Scheme, verbose: bool) -> Result<u8, ControllerEr
     if proof == exit_code::CANCELLED {
         return stop(proof, "saved once, but neither proven nor scheduled");
     }
+    let upkeep = check_and_copy(scheme, verbose).await?;
+    if upkeep == exit_code::CANCELLED {
+        return stop(upkeep, "saved once, but not scheduled");
+    }
 
     // A backup that isn't proven is still better than none.
     heading("Every night");
-    let (is_proven, nights) = (proof == exit_code::SUCCESS, backups::ask_for_nights(scheme, &frontend).await?);
+    let (is_proven, nights) =
+        (proof == exit_code::SUCCESS, backups::ask_for_nights(scheme, programs, &frontend).await?);
     let scheduled = match nights {
-        Some(nights) => Some(schedule_jobs(nights, is_proven).await?),
+        Some(mut nights) => {
+            nights.retain(|(_, job)| is_proven || job.file.to_str() != scheme.prove());
+            Some(schedule_jobs(nights, programs).await?)
+        }
         None => None,
     };
     match (is_proven, scheduled) {
         (_, Some(code)) if code != exit_code::SUCCESS => return stop(code, "saved once, but not all is scheduled"),
         (false, None) => return stop(proof, "saved once, but neither proven nor scheduled"),
         (false, Some(_)) => return stop(proof, "saved and scheduled, but the test restore failed"),
-        (true, _) => {}
+        (true, _) if upkeep != exit_code::SUCCESS => {
+            return stop(upkeep, "saved, but its check or its second copy failed");
+        }
+        (true, _) => runbook_controller::status::refresh(Path::new("."), &frontend).await?,
     }
     let file = scheme.restore();
     heading("For the day when this computer is gone, too");
@@ -179,19 +197,34 @@ async fn set_up_backup(scheme: Scheme, verbose: bool) -> Result<u8, ControllerEr
     Ok(exit_code::SUCCESS)
 }
 
-async fn schedule_jobs(Nights { host, save, prove }: Nights, is_proven: bool) -> Result<u8, ControllerError> {
-    let mut has_agreed = false;
-    for mut job in [save].into_iter().chain(prove.filter(|_| is_proven)) {
-        // Both jobs need the same secrets, so the user is asked once.
-        job.store_secrets = has_agreed;
+/// Checks the repository for the first time, and makes its second copy. Returns the exit code.
+async fn check_and_copy(scheme: Scheme, verbose: bool) -> Result<u8, ControllerError> {
+    for (title, file) in [("A check of the repository", scheme.check()), ("The second copy", scheme.second_copy())] {
+        let Some(file) = file else { continue };
+        heading(title);
+        match run_file(&file, verbose).await? {
+            exit_code::SUCCESS => {}
+            code => return Ok(code),
+        }
+    }
+    let Err(failure) = access::try_copy(scheme, &frontend::plain()).await else { return Ok(exit_code::SUCCESS) };
+    error::report(&failure);
+    Ok(error::code_of(&failure))
+}
+
+async fn schedule_jobs(nights: Nights, programs: &[PathBuf]) -> Result<u8, ControllerError> {
+    let mut trusted = BTreeSet::new();
+    for (host, mut job) in nights {
+        // The user is asked once for each machine.
+        job.store_secrets = trusted.contains(&host);
         let (code, has_stored) = match &host {
-            Some(host) => schedule::install(&job, host, &[]).await?,
+            Some(host) => schedule::install(&job, host, programs).await?,
             None => (exit_code::SUCCESS, schedule::write(&job, None, true).await?),
         };
         if code != exit_code::SUCCESS {
             return Ok(code);
         }
-        has_agreed = has_stored;
+        trusted.extend(has_stored.then_some(host));
     }
     Ok(exit_code::SUCCESS)
 }

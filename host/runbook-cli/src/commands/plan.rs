@@ -13,6 +13,7 @@ use crate::{args, frontend};
 pub(crate) async fn run(args: args::Plan) -> Result<u8, ControllerError> {
     let (frontend, short) = frontend::with_output(args.inputs.json, args.detail.verbose);
     let mut session = session::prepare(&args.inputs.request(), &frontend).await?;
+    super::exec::name_repositories(&session);
     session.shows_private = args.show_private;
     let pages = Arc::new(PageWatcher::default());
     let ended = launch::plan_with(session, Arc::clone(&pages) as _, false, &frontend).await?;

@@ -1,6 +1,7 @@
 //! `runbook status`.
 
 use runbook_controller::error::ControllerError;
+use runbook_controller::session::SessionRequest;
 use runbook_controller::{documents, status};
 use runbook_model::exit_code;
 
@@ -11,6 +12,11 @@ use crate::{args, frontend};
 pub(crate) async fn run(args: &args::Status) -> Result<u8, ControllerError> {
     if let Some(file) = &args.export {
         print(&status::export(file)?);
+        return Ok(exit_code::SUCCESS);
+    }
+    if let Some(file) = args.open.clone() {
+        let request = SessionRequest { file, vars: args.vars.clone(), ..SessionRequest::default() };
+        print(&status::export_repositories(&request, &frontend::plain()).await?);
         return Ok(exit_code::SUCCESS);
     }
     if args.refresh {

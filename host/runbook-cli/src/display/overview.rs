@@ -24,6 +24,10 @@ pub(crate) fn print_status(status: &Status) {
         page.heading("Not protected");
         status.unprotected.iter().for_each(|fact| page.line(&format!("  {}", signed(fact)), 4));
     }
+    for repository in &status.repositories {
+        page.heading(&format!("repository {}", repository.name));
+        repository.facts.iter().for_each(|(label, fact)| page.fact(label, fact));
+    }
     for job in &status.jobs {
         page.heading(&format!("job {} {}", job.name, job.schedule));
         page.fact("last result", &job.last);

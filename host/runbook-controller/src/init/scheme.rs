@@ -117,6 +117,38 @@ impl Scheme {
         }
     }
 
+    /// The runbook that checks its repository.
+    pub fn check(self) -> Option<String> {
+        self.repository_input().map(|_| self.upkeep("check"))
+    }
+
+    /// The runbook that keeps the second copy, if the inventory declares one.
+    pub fn second_copy(self) -> Option<String> {
+        super::repositories::copy_of(self).map(|_| self.upkeep("copy"))
+    }
+
+    fn upkeep(self, task: &str) -> String {
+        format!("{}repository-{task}.toml", if self == Self::Docker { "" } else { "cluster-" })
+    }
+
+    /// Writes one of those two runbooks. Each repository has its own, since a job has one name and one password.
+    pub(super) fn write_upkeep(
+        self,
+        task: &str,
+        answers: &Table,
+        report: &dyn Fn(CopyEvent<'_>),
+    ) -> Result<(), ControllerError> {
+        let (recovery, file) = (Recovery::find(&format!("repository-{task}"))?, self.upkeep(task));
+        let adapt = |text: String| match self {
+            Self::Docker => text,
+            _ => {
+                let text = text.replace(recovery.name, file.trim_end_matches(".toml"));
+                text.replace("on = \"docker\"", "on = \"nodes\"").replace(PASSWORD, self.password_variable())
+            }
+        };
+        recovery.copy_with(&file, answers, &adapt, report)
+    }
+
     /// The runbook that restores it.
     pub fn restore(self) -> String {
         let name = match self {
@@ -198,7 +230,8 @@ impl Scheme {
     pub(super) fn set_repository(self, input: &str, repository: &str) -> Result<(), ControllerError> {
         hosts_file::set_answer(input, &repository.into())?;
         let own = Value::from(table([("repository", repository.into())]));
-        let mut runbooks = CLAIMS.iter().filter(|_| matches!(self, Self::Cluster(_)));
+        let runbooks = CLAIMS.iter().chain(&["cluster-repository-check", "cluster-repository-copy"]);
+        let mut runbooks = runbooks.filter(|_| matches!(self, Self::Cluster(_)));
         runbooks.try_for_each(|name| hosts_file::set_answer(&name.replace('-', "_"), &own))
     }
 
@@ -215,7 +248,7 @@ impl Scheme {
             }
             Self::Docker | Self::Unifi => text,
         };
-        Recovery::find(file.trim_end_matches(".toml"))?.copy_with(answers, &adapt, report)
+        Recovery::find(file.trim_end_matches(".toml"))?.copy_with(file, answers, &adapt, report)
     }
 }
 

@@ -54,6 +54,44 @@ fn with_answer(text: &str, name: &str, value: &Value) -> Option<String> {
     (section(&edited, "answers").get(name) == Some(value)).then_some(edited)
 }
 
+/// Returns the inventory's `[repositories]`.
+pub(crate) fn repositories() -> Table {
+    section(&read(), "repositories")
+}
+
+/// Declares a repository, in place of any other of that name.
+pub(crate) fn set_repository(name: &str, keys: &Table) -> Result<(), ControllerError> {
+    let line = |(key, value): (&String, &Value)| match value.as_table().filter(|_| key == "env") {
+        Some(env) => env.iter().map(|(variable, source)| format!("env.{variable} = {source}\n")).collect(),
+        None => format!("{key} = {value}\n"),
+    };
+    let (text, new) = (read(), format!("[repositories.{name}]\n{}", String::from_iter(keys.iter().map(line))));
+    let outline = Outline::of(&text).unwrap_or_default();
+    let edited = match outline.declaration(&PieceName { section: "repositories".into(), key: name.into() }) {
+        Some(old) => text.replacen(old.body.trim_end(), new.trim_end(), 1),
+        None => format!("{text}\n{new}"),
+    };
+    if section(&edited, "repositories").get(name).and_then(Value::as_table) != Some(keys) {
+        return Err(ControllerError::usage(format!("{INVENTORY_FILE} can't be edited"))
+            .hint(format!("write this there:\n{new}")));
+    }
+    files::write(Path::new(INVENTORY_FILE), edited)
+}
+
+/// Returns the names of all hosts.
+pub(crate) fn hosts() -> Vec<String> {
+    section(&read(), "hosts").into_iter().map(|(name, _)| name).collect()
+}
+
+/// Gives a host a label, unless it has that.
+pub(crate) fn add_label(host: &str, label: &str) -> Result<(), ControllerError> {
+    if labelled(label).iter().any(|it| it == host) {
+        return Ok(());
+    }
+    let refused = || ControllerError::usage(format!("{INVENTORY_FILE} can't be edited: give {host} the label {label}"));
+    files::write(Path::new(INVENTORY_FILE), with_label(&read(), host, label).ok_or_else(refused)?)
+}
+
 /// Returns the hosts that have a label, or that name.
 pub(crate) fn labelled(label: &str) -> Vec<String> {
     let hosts = section(&read(), "hosts").into_iter();
@@ -67,8 +105,7 @@ pub(crate) fn missing<'a>(labels: &[&'a str]) -> Vec<&'a str> {
 
 /// Asks which hosts get a label, and gives it to them. Returns false if none got it.
 pub(crate) fn ask_for_label(label: &str, frontend: &Frontend) -> Result<bool, ControllerError> {
-    let text = read();
-    let hosts: Vec<String> = section(&text, "hosts").into_iter().map(|(name, _)| name).collect();
+    let (text, hosts) = (read(), hosts());
     let question = format!("Which of {} are the {label} machines? Put blanks between them: ", hosts.join(", "));
     while !hosts.is_empty() {
         let answer = frontend.ask(&safe(&question))?;

@@ -89,6 +89,7 @@ fn outcome(records: &[Record]) -> String {
             };
             undo_outcome(records).map(str::to_owned).unwrap_or_else(|| format!("{word} after {}", elapsed(*elapsed_ms)))
         }
+        Some(Event::Abandoned { .. }) => "abandoned".to_owned(),
         Some(_) => "unfinished".to_owned(),
         None => "never started".to_owned(),
     }

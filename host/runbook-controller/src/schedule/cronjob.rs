@@ -122,10 +122,11 @@ pub fn cronjob_manifest(
     });
 
     let (schedule, zone) = options.when.cron().map_err(|why| ControllerError::usage(format!("--at: {why}")))?;
+    let retries = if options.exec && loaded.runbook.job { 2 } else { 0 };
     let mut spec = json!({
         "schedule": schedule,
         "concurrencyPolicy": "Forbid",
-        "jobTemplate": { "spec": { "backoffLimit": 0, "template": { "spec": pod } } },
+        "jobTemplate": { "spec": { "backoffLimit": retries, "template": { "spec": pod } } },
     });
     if let Some(zone) = zone {
         spec["timeZone"] = zone.into();

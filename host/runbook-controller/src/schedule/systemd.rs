@@ -1,5 +1,6 @@
 //! Writes the service and timer units of a schedule.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,7 +13,7 @@ use crate::load::{self, FileCheck};
 use crate::monitoring::Monitoring;
 use crate::reader::TargetReader;
 use crate::session::{self, SessionRequest};
-use crate::status_store::JobPlace;
+use crate::status_store::{self, JobPlace, StoredJob};
 use crate::{dirs, files, transport};
 
 /// The units that were written.
@@ -119,6 +120,12 @@ pub async fn write_units(
     let env_inputs = env_inputs(&loaded, options).into_iter().filter(|(input, _)| !stored.0.contains_key(&input.name));
     let env_inputs = env_inputs.map(|(input, variable)| (input.name.clone(), variable.to_owned())).collect();
     Ok(SystemdUnits { name, timers, is_root, env_inputs, has_stored_secrets: !stored.0.is_empty() })
+}
+
+/// Returns the secrets that were stored for a job on this computer.
+pub(crate) fn stored_secrets(job: &StoredJob) -> Option<BTreeMap<String, String>> {
+    let file = dirs::state().ok()?.join("jobs").join(&job.name).join(secrets::FILE);
+    status_store::read(&file).ok()?.filter(|_| matches!(job.place, JobPlace::Local { .. }))
 }
 
 /// Returns the secrets that a job on this computer can't get by itself. Fails if a host only lets a person in.

@@ -26,6 +26,12 @@ const ONLY_STARTED: &str = "only_started";
 /// The output in which such a step lists what it has left out.
 const NOT_SAVED: &str = "not_saved";
 
+/// The output with those of these lines that are left out on purpose.
+const WAIVED: &str = "waived";
+
+/// The output with the id of the backup in its repository.
+const SNAPSHOT: &str = "snapshot";
+
 /// The facts about a run. Jobs on other hosts send them as JSON, so fields may only be added.
 ///
 /// Lists are strings with a line for each entry, which makes the cache of thousands of runs quick to read.
@@ -102,6 +108,10 @@ pub(super) struct BackupDigest {
     pub(super) not_saved: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) only_started: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) waived: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) snapshot: String,
 }
 
 impl BackupDigest {
@@ -198,7 +208,8 @@ impl RunDigest {
                     };
                     for (_, backup) in backups.iter_mut().filter(|(issuer, _)| *issuer == instance) {
                         (backup.stacks, backup.not_saved) = (lines(STACKS), lines(NOT_SAVED));
-                        backup.only_started = lines(ONLY_STARTED);
+                        (backup.only_started, backup.waived) = (lines(ONLY_STARTED), lines(WAIVED));
+                        backup.snapshot = outputs[SNAPSHOT].as_str().unwrap_or_default().chars().take(8).collect();
                     }
                 }
                 _ => {}

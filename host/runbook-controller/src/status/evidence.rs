@@ -7,6 +7,7 @@ use runbook_report::sheet::shell_quote;
 use serde::de::DeserializeOwned;
 
 use super::digest::{self, RunDigest};
+use super::open::OpenedRepository;
 use super::outline::{self, RunbookOutline};
 use super::receipts;
 use super::schedules::{self, ScheduledJob};
@@ -18,6 +19,9 @@ use crate::{dirs, run};
 
 /// The kind of the stored file with a folder's retired subjects.
 pub(super) const RETIRED: &str = "retired";
+
+/// The kind of the stored file with the state of its repositories.
+pub(super) const REPOSITORIES: &str = "repositories";
 
 /// The stored results of one runbook.
 #[derive(Default)]
@@ -65,6 +69,7 @@ pub(super) struct Evidence {
     pub(super) receipts: receipts::ReceiptsCache,
     /// The subjects of which no more backups are expected, each with the time at which the user said so.
     pub(super) retired: BTreeMap<String, u64>,
+    pub(super) repositories: Vec<OpenedRepository>,
     /// The unfinished runs of other runbooks that hold one of the targets, or whose file was in the folder.
     pub(super) other_open_runs: Vec<RunDigest>,
 }
@@ -103,7 +108,8 @@ impl Evidence {
         let path = dirs::receipts()?;
         let receipts = receipts::newest(&path).inspect_err(|error| verdict.unreadable(&path, &error.to_string()));
         let (receipts, retired) = (receipts.unwrap_or_default(), stored(RETIRED, &root, verdict).unwrap_or_default());
-        let mut all = Self { runbooks, inventory, receipts, retired, other_open_runs: Vec::new() };
+        let repositories = stored(REPOSITORIES, &root, verdict).unwrap_or_default();
+        let mut all = Self { runbooks, inventory, receipts, retired, repositories, other_open_runs: Vec::new() };
         all.add_runs(&root, &dirs::runs()?, false, verdict)?;
         all.add_runs(&root, &dirs::rehearsal_runs()?, true, verdict)?;
         Ok(all)

@@ -1,6 +1,7 @@
 //! Fetches the results of jobs that run on another host or in a cluster. It only reads there.
 
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use futures::future::join_all;
 use runbook_language::plan::InputType;
@@ -10,7 +11,7 @@ use runbook_report::status::one_line;
 use super::export::{JobResults, MAX_RUNS};
 use super::schedules::{self, FetchedJob};
 use super::verdict::Verdict;
-use super::{cronjobs, outline};
+use super::{cronjobs, outline, repositories};
 use crate::clock;
 use crate::error::{ControllerError, ErrorKind};
 use crate::frontend::Frontend;
@@ -33,8 +34,15 @@ if systemctl is-active --quiet "$timer"; then echo active; else echo stopped; fi
 $as_root "$wrapper" status --export "$file" | head -c "$limit"
 "#;
 
-/// Fetches and stores the results of the folder's remote jobs. A fetch that fails is stored too, and is no error.
+/// Fetches and stores the results of the folder's remote jobs, and opens its repositories. A failure is stored too, and
+/// is no error.
 pub async fn refresh(folder: &Path, frontend: &Frontend) -> Result<(), ControllerError> {
+    let sessions = fetch_jobs(folder, frontend).await?;
+    Box::pin(repositories::refresh(folder, &sessions, frontend)).await
+}
+
+/// Returns the session of each runbook whose job has answered.
+async fn fetch_jobs(folder: &Path, frontend: &Frontend) -> Result<BTreeMap<PathBuf, Session>, ControllerError> {
     // Files that can't be read are reported by the status itself.
     let jobs = schedules::all(&outline::canonical(folder)?, &mut Verdict::new(folder, clock::now_ms()))?;
     let mut prepared = Vec::new();
@@ -48,26 +56,29 @@ pub async fn refresh(folder: &Path, frontend: &Frontend) -> Result<(), Controlle
     let fetches = prepared.into_iter().map(|(job, mut fetched, session)| async move {
         (fetched.tried_at, fetched.contact) = (clock::now_ms(), None);
         let result = match session {
-            Ok(session) => fetch(&job, &session, &mut fetched, frontend).await,
+            Ok(session) => fetch(&job, &session, &mut fetched, frontend).await.map(|()| session),
             Err(error) => Err(error.message),
         };
-        fetched.error = result.err().as_deref().map(one_line);
+        fetched.error = result.as_ref().err().map(|why| one_line(why));
         let (path, runs) = (job.path("fetched")?, &mut fetched.results.runs);
         runs.sort_by_key(|run| run.started);
         runs.drain(..runs.len().saturating_sub(MAX_RUNS));
         status_store::try_write(&path, &fetched)
-            .map_err(|error| ControllerError::internal(format!("{}: {error}", path.display())))
+            .map_err(|error| ControllerError::internal(format!("{}: {error}", path.display())))?;
+        Ok(result.ok().map(|session| (job.file, session)))
     });
-    join_all(fetches).await.into_iter().collect()
+    join_all(fetches).await.into_iter().filter_map(Result::transpose).collect()
 }
 
 /// Prepares a session that only has the secrets of logins.
 async fn prepare(job: &StoredJob, frontend: &Frontend) -> Result<Session, ControllerError> {
-    let loaded = load::load(&job.file, FileCheck::Skip, frontend)?;
+    let (mut loaded, mut given) =
+        (load::load(&job.file, FileCheck::Skip, frontend)?, job.vars.iter().cloned().collect());
+    loaded.runbook.use_repositories(&mut given);
     let logins = load::secrets_of_logins(&loaded.runbook)?;
     let secrets = loaded.runbook.inputs.iter().filter(|it| it.kind == InputType::Secret && !logins.contains(&it.name));
     let secrets = secrets.map(|input| (input.name.clone(), inputs::placeholder(&input.name))).collect();
-    let values = InputValues { given: job.vars.iter().cloned().collect(), secrets };
+    let values = InputValues { given, secrets };
     session::prepare_loaded(loaded, &values, StepSelection::default(), &job.file, frontend).await
 }
 

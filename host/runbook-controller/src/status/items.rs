@@ -308,7 +308,9 @@ impl<'e> BackupJudge<'_, 'e> {
         let Some(Sighting { backup, .. }) = history.backup else { return };
         for line in backup.not_saved.lines().take(MAX_ITEMS) {
             let text = format!("left out of the backup of {} {}: {line}", item.name, self.verdict.ago(backup.at));
-            self.unprotected.push(Fact::new(FactState::Unknown, text, Some(backup.at)));
+            let state =
+                if backup.waived.lines().any(|it| it == line) { FactState::Neutral } else { FactState::Unknown };
+            self.unprotected.push(Fact::new(state, text, Some(backup.at)));
         }
         let saved = |run: Option<&'e RunDigest>| run?.backups.iter().find(|it| !it.is_test && it.subject == subject);
         for stack in backup.stacks.lines().take(MAX_ITEMS) {

@@ -35,24 +35,21 @@ fn readiness(runbook: &RunbookEvidence, verdict: &mut Verdict) -> Fact {
     let (command, at) = (Some(verdict.command("ready", file)), runbook.readiness.as_ref().map(|it| it.at));
     let ago = at.map(|at| verdict.ago(at)).unwrap_or_default();
     let unknown = match &runbook.readiness {
-        None => "was never checked".to_owned(),
+        None => "never checked".to_owned(),
         Some(ready) if !ready.missing.is_empty() => {
             let first = &ready.missing[0];
             verdict.add(Urgency::NotReady, format!("{file} wasn't ready when it was checked {ago}: {first}"), command);
             return Fact::new(FactState::Bad, format!("not ready, checked {ago}: {first}"), at);
         }
         Some(ready) if ready.sha256 != outline.sha256 => format!("has changed since it was checked {ago}"),
-        Some(ready) if !verdict.is_recent(ready.at, MONTH) => format!("was last checked {ago}"),
+        Some(ready) if !verdict.is_recent(ready.at, MONTH) => format!("last checked {ago}"),
         Some(ready) if ready.doubtful > 0 => {
             let text = format!("ready, with {} to look at, checked {ago}", ready.doubtful);
             return Fact::new(FactState::Unknown, text, at);
         }
         Some(_) => return Fact::new(FactState::Good, format!("ready, checked {ago}"), at),
     };
-    if outline.rto_ms.is_some() {
-        verdict.add(Urgency::Unchecked, format!("The recovery {file} {unknown}."), command);
-    }
-    Fact::new(FactState::Unknown, unknown.trim_start_matches("was "), at)
+    Fact::new(FactState::Unknown, unknown, at)
 }
 
 pub(super) fn runs(evidence: &Evidence, verdict: &mut Verdict) -> Vec<RunLine> {

@@ -45,6 +45,8 @@ pub(super) struct RunbookOutline {
     pub(super) saved: BTreeSet<String>,
     /// The hosts on which an action examines an existing backup and issues its receipt, as a test restore does.
     pub(super) tested: BTreeSet<String>,
+    /// True if a step saves into a repository, or checks one.
+    pub(super) keeps_backups: bool,
     /// The files that these facts come from.
     sources: Vec<(PathBuf, Option<FileStamp>)>,
 }
@@ -94,6 +96,7 @@ impl RunbookOutline {
             outline.used.extend(step.hosts().iter().map(host));
             outline.used.extend(step.cluster.iter().map(|name| format!("cluster {name}")));
             let Some(action) = catalog.action_of(&step.uses) else { return };
+            outline.keeps_backups |= super::open::keeps_backups(action);
             let issues_backup = action.issues_receipts.iter().flatten().any(|receipt| receipt.kind == BACKUP_KIND);
             // One that wants the receipt only looks for the backup.
             let opens_backup = action.backup_at.is_some() && action.wants_receipts.is_empty();

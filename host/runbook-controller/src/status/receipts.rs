@@ -10,10 +10,12 @@ use super::digest::{BackupDigest, FaultDigest};
 use super::verdict::CLOCK_SKEW;
 use crate::{clock, status_store};
 
-/// The part of the file that was read already. Receipts are only ever appended.
+/// The part of the file that was read already. Receipts are appended, or else the file is replaced.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct ReceiptsCache {
     inode: u64,
+    /// The birth of the file, since inodes are used again.
+    born: Option<std::time::SystemTime>,
     length: u64,
     pub(super) newest: Vec<BackupDigest>,
     /// The faults that no later receipt has ended, each with its time.
@@ -28,7 +30,9 @@ pub(super) fn newest(path: &Path) -> std::io::Result<ReceiptsCache> {
     };
     let (found, place) = (file.metadata()?, status_store::path("cache-receipts", path).map_err(std::io::Error::other)?);
     let cached = status_store::read::<ReceiptsCache>(&place).ok().flatten();
-    let mut cache = cached.filter(|it| it.inode == found.ino() && it.length <= found.len()).unwrap_or_default();
+    let mut cache = cached
+        .filter(|it| (it.inode, it.born) == (found.ino(), found.created().ok()) && it.length <= found.len())
+        .unwrap_or_default();
     let (start, latest) = (cache.length, clock::now_ms() + CLOCK_SKEW);
     let (mut reader, mut line) = (BufReader::new(file), Vec::new());
     reader.seek(SeekFrom::Start(start))?;
@@ -52,7 +56,7 @@ pub(super) fn newest(path: &Path) -> std::io::Result<ReceiptsCache> {
         }
     }
     if cache.length > start {
-        cache.inode = found.ino();
+        (cache.inode, cache.born) = (found.ino(), found.created().ok());
         status_store::write(&place, &cache);
     }
     Ok(cache)

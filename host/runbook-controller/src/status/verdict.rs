@@ -17,6 +17,7 @@ pub(super) const DAY: u64 = 24 * HOUR;
 pub(super) enum Urgency {
     BrokenOff,
     Down,
+    Repository,
     BackupFault,
     Unreadable,
     Unfetched,
@@ -27,8 +28,6 @@ pub(super) enum Urgency {
     Unprotected,
     Drift,
     Unproven,
-    Unchecked,
-    Unmeasured,
 }
 
 pub(super) struct Verdict {

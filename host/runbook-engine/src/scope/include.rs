@@ -54,6 +54,7 @@ impl<'a> Level<'a> {
         let loop_item = item.and_then(|item| self.loop_item(step, &item.name));
         Self {
             runbook,
+            repositories: self.repositories,
             prefix: match item {
                 Some(item) => format!("{}{}[{}]/", self.prefix, step.id, item.name),
                 None => format!("{}{}/", self.prefix, step.id),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use runbook_language::expr::{self, Trust};
-use runbook_language::plan::Step;
+use runbook_language::plan::{Repository, Step, is_repository_input};
 use runbook_language::{input_schema, prepare};
 use runbook_model::grant::{Allow, predict_denial};
 use runbook_model::manifest::Action;
@@ -43,6 +43,10 @@ impl Level<'_> {
             if let Some(problem) = problems.first() {
                 return Err(NotRun::Invalid(format!("with{}: {}", problem.path, problem.message)));
             }
+        }
+        // A host must not get credentials by naming their repository.
+        if !computed.iter().any(|name| is_repository_input(name)) {
+            Repository::fill_in(self.repositories, &action.inputs, &mut values, host);
         }
         prepare::fill_defaults(&action.inputs, &mut values);
 

@@ -301,10 +301,12 @@ impl<'a> Loader<'a> {
             steps,
             quorums,
             rehearse,
+            repositories: shared.iter().filter(|_| outer.is_none()).flat_map(super::repositories::resolve).collect(),
             inputs,
         };
         loops::fold(r, &mut runbook, &file.body.blocks, &file.defaults);
         shared_secrets::remove_unneeded(&mut runbook, &shared_secrets, &used.inputs);
+        runbook.use_repositories(&mut BTreeMap::new());
 
         inventory::check_creators(r, &file, &runbook.steps);
         runbook.hosts = inventory::without_foreign_creators(runbook.hosts, &runbook.steps);

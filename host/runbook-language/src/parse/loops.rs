@@ -120,5 +120,6 @@ fn runbook_of(outer: &Runbook, block: Block, steps: Vec<Step>) -> Runbook {
         blocks: vec![block],
         quorums: outer.quorums.clone(),
         rehearse: None,
+        repositories: Vec::new(),
     }
 }

@@ -21,6 +21,7 @@ mod paths;
 mod pipes;
 mod quorum;
 mod rehearse;
+mod repositories;
 mod scripts;
 mod secrets;
 mod shared_secrets;

@@ -45,7 +45,7 @@ pub(super) fn warn_unless_inherited(inventory: &SharedInventory<'_>, outer: Oute
 }
 
 /// Makes the paths of a source relative to the runbook, from the path of the inventory.
-fn rebased(from: InputFrom, inventory: &str) -> InputFrom {
+pub(super) fn rebased(from: InputFrom, inventory: &str) -> InputFrom {
     let rebase = |path: String| join_path(inventory, &path);
     match from {
         InputFrom::File(file) => InputFrom::File(rebase(file)),

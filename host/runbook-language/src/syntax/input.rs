@@ -216,3 +216,15 @@ fn age_file() -> impl ValueType<Output = InputFrom> {
         expected: "a table",
     }
 }
+
+/// Reads a source, and explains a secret that is written down instead.
+pub(super) fn secret_source() -> impl ValueType<Output = InputFrom> {
+    ANY.and_then(|field, node| match node.data {
+        Data::String(_) => field.reject(
+            Diagnostic::error("secret-in-file", format!("the secret `{}` stands in the file", field.key))
+                .help("say where it is read: `{ env = \"NAME\" }`, or file, age, sops, command, prompt"),
+        ),
+        _ => input_source().read(field),
+    })
+    .with_schema(|| input_source().schema())
+}

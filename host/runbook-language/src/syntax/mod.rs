@@ -19,6 +19,7 @@ mod packs;
 mod quorum;
 mod rehearse;
 mod reporter;
+mod repository;
 mod require;
 mod runbook;
 mod step;

@@ -6,12 +6,13 @@ use super::block::{StepList, Steps};
 use super::cluster::{Cluster, clusters};
 use super::defaults::Defaults;
 use super::host::{Host, hosts};
-use super::input::{InputDeclaration, input_source};
+use super::input::{InputDeclaration, secret_source};
 use super::node::{Data, Entry, Node, Spanned};
 use super::packs::{Pack, packs, plugins};
 use super::quorum::{Quorum, quorum};
 use super::rehearse::Rehearse;
 use super::reporter::Reporter;
+use super::repository::Repository;
 use super::table::table;
 use super::value_type::{Field, ValueType};
 use super::values::{ANY, Bool, Duration, IdMap, RequiredStr, Str, Unchecked};
@@ -69,6 +70,8 @@ table! {
         clusters: Vec<Entry<Cluster>> = clusters(),
         /// The source of each secret, which runbooks use as `inputs.NAME`.
         secrets: Vec<Entry<InputFrom>> = IdMap("a secret", secret_source()),
+        /// The repositories of backups. A name from here can be given in place of an address.
+        repositories: Vec<Entry<Repository>> = IdMap("a repository", Repository::TABLE),
         /// Values that replace the defaults of the runbooks' inputs of these names.
         answers: Vec<Entry> = IdMap("an answer", ANY),
     }
@@ -142,18 +145,6 @@ pub(crate) fn check_version(r: &Reporter<'_>, root: &Node, required: bool) -> bo
     };
     r.report(&entry.value.span, Diagnostic::error("schema-version", message).help(help));
     false
-}
-
-/// Reads a source, and explains a secret that is written down instead.
-fn secret_source() -> impl ValueType<Output = InputFrom> {
-    ANY.and_then(|field, node| match node.data {
-        Data::String(_) => field.reject(
-            Diagnostic::error("secret-in-file", format!("the secret `{}` stands in the file", field.key))
-                .help("say where it is read: `{ env = \"NAME\" }`, or file, age, sops, command, prompt"),
-        ),
-        _ => input_source().read(field),
-    })
-    .with_schema(|| input_source().schema())
 }
 
 fn runbook_name() -> impl ValueType<Output = String> {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use runbook_language::expr::syntax;
-use runbook_language::plan::{On, RoleOn, Runbook, Step, Uses};
+use runbook_language::plan::{On, Repository, RoleOn, Runbook, Step, Uses};
 use runbook_language::prepare;
 use runbook_model::event::Instance;
 use runbook_model::manifest::description::BY_HAND;
@@ -215,6 +215,7 @@ impl<'a> Walk<'a> {
 
             if let Some(action) = source.actions.get(&step.uses.to_string()) {
                 let mut inputs = names.value(&step.with, "value");
+                Repository::fill_in(&source.repositories, &action.inputs, &mut inputs, host.as_deref());
                 prepare::fill_defaults(&action.inputs, &mut inputs);
                 prepare::resolve_paths(&action.inputs, &mut inputs, &level.folder, &source.home);
                 modes_in_octal(action, &mut inputs);

@@ -5,14 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use runbook_sdk::prelude::*;
 
 use super::Survey;
-use crate::catalog::{self, Place, PlaceKind, SYSTEM, Stored};
+use crate::catalog::{self, EXCLUDED, Place, PlaceKind, SYSTEM, Stored};
 use crate::docker::Volume;
 use crate::files::{self, Contents, File, FileKind};
 use crate::jobs::{Job, NOTES, kit};
 use crate::paths::{self, Skip, is_below, is_in, is_system, is_usable};
 use crate::words::count;
-
-const EXCLUDED: &str = "in `exclude`";
 
 type Stacks = BTreeSet<String>;
 

@@ -32,7 +32,7 @@ impl Survey<'_> {
                 continue;
             }
             if self.wishes.except.contains(&name) {
-                self.leave_out(format!("the stack {name}"), "in `except`", &BTreeSet::new());
+                self.leave_out(format!("the stack {name}"), crate::catalog::EXCEPTED, &BTreeSet::new());
                 continue;
             }
             self.stack_of.extend(containers.iter().map(|container| (container.name.clone(), name.clone())));

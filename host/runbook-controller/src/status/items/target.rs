@@ -86,9 +86,6 @@ fn recovery(runbook: &RunbookEvidence, verdict: &mut Verdict) -> Fact {
         return Fact::new(FactState::Bad, format!("a rehearsal of {file} failed {ago}"), Some(run.ended));
     }
     let Some((took, at, job, kind)) = newest else {
-        if rehearse.is_some() {
-            verdict.add(Urgency::Unmeasured, format!("The recovery time of {file} was never measured."), rehearse);
-        }
         return Fact::new(FactState::Unknown, format!("never measured; {file} has a target of {target}"), None);
     };
     let (time, ago) = (elapsed(took), verdict.ago(at));
@@ -99,9 +96,6 @@ fn recovery(runbook: &RunbookEvidence, verdict: &mut Verdict) -> Fact {
     } else if verdict.is_recent(at, QUARTER) {
         (FactState::Good, "within")
     } else {
-        if rehearse.is_some() {
-            verdict.add(Urgency::Unmeasured, format!("The recovery time of {file} was last measured {ago}."), rehearse);
-        }
         (FactState::Unknown, "within")
     };
     let text = format!("{time}, {word} the target of {target}, in a {kind} {ago}");

@@ -1,0 +1,162 @@
+//! Opens the repositories that a runbook saves into or checks, on the hosts that do that.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use runbook_language::plan::{Repository, Uses};
+use runbook_model::event::Event;
+use runbook_model::manifest::Action;
+use runbook_model::manifest::condition::is_unknown;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::backup_place::Place;
+use crate::error::ControllerError;
+use crate::frontend::Frontend;
+use crate::known_inputs::known_inputs;
+use crate::session::{self, Session, SessionRequest};
+use crate::setup::{SetupBuilder, table};
+use crate::steps::walk;
+use crate::{clock, describe, inventory, ssh_config};
+
+/// The result of opening a repository. Jobs on other hosts send it as JSON, so fields may only be added.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct OpenedRepository {
+    pub(super) name: String,
+    pub(super) at: u64,
+    /// The runbook that checks it, if there is one.
+    pub(super) checked_by: Option<String>,
+    pub(super) is_copy: bool,
+    pub(super) is_off_site: bool,
+    /// True if it's on the host that writes to it.
+    pub(super) is_on_its_host: bool,
+    /// The reason why it doesn't open, or lacks the last backup.
+    pub(crate) error: Option<String>,
+    /// `None` if it hasn't opened, or wasn't tried since a secret is missing.
+    pub(super) health: Option<RepositoryHealth>,
+}
+
+/// The outputs of the look. Times are in seconds.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct RepositoryHealth {
+    pub(super) snapshots: Vec<String>,
+    pub(super) size: Option<u64>,
+    pub(super) free: Option<u64>,
+    pub(super) is_nearly_full: bool,
+    pub(super) checked: Option<u64>,
+    pub(super) is_damaged: bool,
+    pub(super) copied: Option<u64>,
+    pub(super) is_protected: bool,
+}
+
+/// A repository, with the inputs that open it on each of its hosts.
+pub(super) type RepositoryUse = (OpenedRepository, BTreeMap<String, Value>);
+
+fn checks(action: &Action) -> bool {
+    action.outputs["properties"].get("is_damaged").is_some()
+}
+
+/// True if an action saves into a repository, or checks one.
+pub(super) fn keeps_backups(action: &Action) -> bool {
+    let saves = action.protects.is_some() && action.issues_receipts.iter().flatten().next().is_some();
+    action.backup_at.is_some() && (saves || checks(action))
+}
+
+/// Finds the repositories of a session, by their names.
+pub(super) fn uses(session: &Session) -> BTreeMap<String, RepositoryUse> {
+    let (mut found, scope, declared) =
+        (BTreeMap::<_, RepositoryUse>::new(), session.scope(), &session.runbook.repositories);
+    walk(&session.runbook, &mut |step| {
+        let (Uses::Action { plugin, .. }, Some(action)) = (&step.uses, session.catalog.action_of(&step.uses)) else {
+            return;
+        };
+        // The backups of other people's plugins may not be restic's.
+        let place =
+            action.backup_at.as_ref().filter(|_| keeps_backups(action) && !session.catalog.is_third_party(plugin));
+        let Some(on) = place.and_then(|place| step.role(&place.role)) else { return };
+        let inputs = known_inputs(step, action, Some(&scope));
+        let is_known = |name: &str| inputs.get(name).is_some_and(|value| !is_unknown(value));
+        let named = inputs["repository"]
+            .as_str()
+            .filter(|it| !it.is_empty() && is_known("password") && !is_unknown(&inputs["env"]));
+        let Some(named) = named else { return };
+        let entry = Repository::find(declared, named);
+        for host in on.candidates() {
+            let login = session.inventory.hosts.get(host).and_then(|it| ssh_config::login(it, &session.inventory).ok());
+            let is_own = |server: &str| server == host || login.as_ref().is_some_and(|it| it.address == server);
+            let mut name = session.describe_repository(named);
+            let is_on_its_host = match Place::parse(entry.map_or(named, |it| &it.address)) {
+                Some(Place::Sftp(folder)) => is_own(&folder.host),
+                Some(Place::Server(server)) => is_own(&server),
+                Some(Place::Folder(_)) | None => {
+                    // Each host has its own folder. But an inner step may never run on some of its candidates.
+                    name.extend(session.runbook.steps.contains(step).then(|| format!(" on {host}")));
+                    true
+                }
+            };
+            let (it, hosts) = found.entry(name.clone()).or_default();
+            (it.name, it.at, it.is_on_its_host) = (name, clock::now_ms(), it.is_on_its_host || is_on_its_host);
+            (it.is_copy, it.is_off_site) = entry.map(|it| (it.copy_of.is_some(), it.off_site)).unwrap_or_default();
+            let file = Path::new(&session.runbook.file).file_name().filter(|_| checks(action));
+            it.checked_by = it.checked_by.take().or(file.map(|it| it.to_string_lossy().into_owned()));
+            let inputs = hosts.entry(host.clone()).or_insert_with(|| inputs.clone());
+            Repository::fill_in(declared, &action.inputs, inputs, Some(host));
+        }
+    });
+    found
+}
+
+/// Opens each repository of a session, on one of its hosts after the other until that works.
+pub(crate) async fn open(session: &Session, frontend: &Frontend) -> Result<Vec<OpenedRepository>, ControllerError> {
+    let mut all = Vec::new();
+    for (mut repository, hosts) in uses(session).into_values() {
+        for (host, inputs) in hosts.iter().take(3) {
+            match Box::pin(look(session, host, inputs, frontend)).await? {
+                Ok(health) => {
+                    (repository.health, repository.error) = (Some(health), None);
+                    break;
+                }
+                Err(why) => repository.error = repository.error.or(Some(why)),
+            }
+        }
+        all.push(repository);
+    }
+    Ok(all)
+}
+
+async fn look(
+    session: &Session,
+    host: &str,
+    inputs: &Value,
+    frontend: &Frontend,
+) -> Result<Result<RepositoryHealth, String>, ControllerError> {
+    let mut builder = SetupBuilder::new(session);
+    let mut value = |name: &str, value: &Value| match value.as_str() {
+        Some(text) => builder.text(text),
+        None => builder.secret(name, inventory::reveal(value, &session.secrets.0)),
+    };
+    let mut with = table(["repository", "password"].map(|name| (name, value(name, &inputs[name]))));
+    let env = inputs["env"].as_object().into_iter().flatten().map(|(name, it)| (name.clone(), value(name, it)));
+    with.insert("env".to_owned(), toml::Table::from_iter(env).into());
+    builder.become_root_on(host);
+    builder.step("open", "repository/look", host, with);
+    let setup = builder.finish(&format!("open-{}", std::process::id()), frontend).await?;
+    let _ = std::fs::remove_file(&setup.file);
+    let results =
+        describe::records(setup.session, frontend).await?.into_iter().filter_map(|record| match record.event {
+            Event::StepFinished { outcome, outputs, .. } if outcome.is_ok() => {
+                serde_json::from_value(outputs).ok().map(Ok)
+            }
+            Event::StepFinished { reason, .. } => reason.map(Err),
+            _ => None,
+        });
+    Ok(results.into_iter().next().unwrap_or_else(|| Err(format!("{host} gave no answer"))))
+}
+
+/// Opens the repositories of an installed job with its stored secrets, and returns the results as JSON.
+pub async fn export_repositories(request: &SessionRequest, frontend: &Frontend) -> Result<String, ControllerError> {
+    let opened = open(&session::prepare(request, frontend).await?, frontend).await?;
+    serde_json::to_string(&opened).map_err(ControllerError::internal)
+}

@@ -1,0 +1,52 @@
+//! The data that snapshots lack, and the price of going on without them.
+
+use runbook_backup_core::jobs::Job;
+use runbook_backup_core::snapshots::{NUMBER_TAG, Snapshot, Snapshots};
+use runbook_backup_core::words::{count, list};
+use runbook_sdk::prelude::*;
+
+use crate::store::Store;
+
+/// The damage of one snapshot.
+pub(crate) struct Damage<'s> {
+    pub(crate) snapshot: &'s Snapshot,
+    paths: usize,
+    examples: Vec<String>,
+    /// True if the snapshot can stay without those paths.
+    pub(crate) is_of_files: bool,
+}
+
+impl<'s> Damage<'s> {
+    /// Finds the snapshots that need data which the index lacks.
+    pub(crate) fn find(store: &Store<'_>, all: &'s Snapshots) -> Result<Vec<Self>> {
+        let lines = store.0.site.lines(Job::new("look_damage")).context("listing the damage")?;
+        let of = |snapshot: &'s Snapshot| {
+            let start = format!("{:.8} ", snapshot.id);
+            let own = lines.iter().filter_map(|line| line.strip_prefix(&start)?.split_once(' '));
+            let (total, paths): (Vec<_>, Vec<_>) = own.partition(|(kind, _)| *kind == "count");
+            // Rewriting a copied snapshot would drop the id that other nights know it by. And a night is useless without
+            // its catalog, as is an image without its only file.
+            let is_of_files = snapshot.original.is_none()
+                && snapshot.number(NUMBER_TAG) > 0
+                && paths
+                    .iter()
+                    .all(|(kind, path)| *kind == "file" && !path.ends_with("/data/catalog.json") && *path != "/proof");
+            let examples = paths.iter().map(|(_, path)| (*path).to_owned()).collect();
+            Some(Self { snapshot, paths: total.first()?.1.parse().ok()?, examples, is_of_files })
+        };
+        Ok(all.0.iter().filter_map(of).collect())
+    }
+
+    pub(crate) fn describe(&self) -> String {
+        let Self { snapshot: it, paths, examples, is_of_files } = self;
+        let such = if *paths > examples.len() { format!("{}, such as ", count(*paths, "path")) } else { String::new() };
+        let price = if *is_of_files { "The rest would stay" } else { "All of it would be removed" };
+        format!("{} of {} ({:.8}) lacks {such}{}. {price}", it.host, it.minute(), it.id, list(examples))
+    }
+}
+
+/// Returns the word with which the user agrees to exactly this loss.
+pub(crate) fn code(all: &[Damage<'_>]) -> String {
+    let bytes = all.iter().flat_map(|it| it.describe().into_bytes());
+    format!("loss-{:08x}", bytes.fold(0_u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into())))
+}

@@ -1,0 +1,21 @@
+//! The `repository` plugin: checks, copies and repairs a restic repository as a whole, whatever kinds of data it has.
+
+mod arrivals;
+mod check;
+mod copy;
+mod damage;
+mod protection;
+mod repair;
+mod store;
+
+runbook_sdk::plugin! {
+    manifest: "plugin.toml",
+    actions: {
+        "look" => check::look;
+        "check" => check::check;
+        "copy" => copy::copy;
+        "prune-copy" => copy::prune;
+        "repair" => repair::repair;
+        "give-up" => repair::give_up;
+    }
+}

@@ -1,0 +1,196 @@
+//! `repair` and `give-up`: fills the gaps of a damaged repository from its other copy and from the original files.
+
+use std::collections::BTreeSet;
+
+use runbook_backup_core::jobs::Job;
+use runbook_backup_core::proof;
+use runbook_backup_core::repository::restic_error;
+use runbook_backup_core::snapshots::{INCOMPLETE_TAG, NUMBER_TAG, Snapshot, Snapshots};
+use runbook_backup_core::words::count;
+use runbook_sdk::prelude::*;
+
+use crate::arrivals::{Arrivals, missing};
+use crate::check::record_repair;
+use crate::damage::{Damage, code};
+use crate::store::{self, COPY, KIT, Login, OtherCopy, REPAIR, Store, backups, record};
+
+const CONSEQUENCE: &str = "The damaged files and snapshots that the repair has named are removed.";
+
+/// The `with` of `repair`.
+#[derive(Input)]
+pub(crate) struct Repair {
+    #[input(flatten)]
+    login: Login,
+    #[input(flatten)]
+    other: OtherCopy,
+    /// Also reads this host's files, where a snapshot has damaged ones of the same path. Only for saved hosts.
+    #[input(default = false)]
+    originals: bool,
+    /// Creates the repository anew if it's gone.
+    #[input(default = false)]
+    create: bool,
+}
+
+/// The `with` of `give-up`.
+#[derive(Input)]
+pub(crate) struct GiveUp {
+    #[input(flatten)]
+    login: Login,
+    /// The code of the loss, which `repair` has printed.
+    #[input(pattern = "^loss-[0-9a-f]{8}$")]
+    code: String,
+}
+
+pub(crate) fn repair(Repair { login, other, originals, create }: Repair) -> Result<()> {
+    let machine = Machine::target("host")?;
+    let (store, twin) = (login.open(&machine)?, login.open_at(&machine, &other.copy_repository, &other.copy_env)?);
+    let (spare, trouble) = match (!other.copy_repository.is_empty()).then(|| twin.list()).transpose() {
+        Err(error) if error.kind() == Kind::Failed => (Snapshots::default(), Some(error.message().to_owned())),
+        listed => (listed?.unwrap_or_default(), None),
+    };
+    let (fed, mut job, mut is_gappy) = (store.fed_by(&twin), Job::default(), true);
+    if let Some(all) = store.list_if_any()? {
+        let files = store.0.site.lines(Job::new("look_snapshot_files"))?;
+        // A snapshot that has arrived meanwhile isn't damaged.
+        let readable = BTreeSet::from_iter(all.0.into_iter().chain(store.list()?.0).map(|it| it.id));
+        for id in files.iter().filter(|id| !readable.contains(*id)) {
+            warn!("the snapshot {id:.8} can't be read, and is renamed to damaged-snapshot-{id}");
+            job.add("set_snapshot_aside", [id]);
+        }
+        is_gappy = !job.is_empty();
+    } else {
+        ensure!(
+            backups(&spare).next().is_some(),
+            "the repository is gone, and no other copy opens. {}",
+            trouble.unwrap_or_default()
+        );
+        ensure!(
+            create,
+            "{} is gone: is its disk mounted? To make it anew from the other copy, add `--var create=true`",
+            store.address()
+        );
+        store.0.folder().into_iter().for_each(|folder| job.add("make_parent", [folder]));
+        job = job.then("create_anew");
+    }
+    let summary = format!("read all data of {}, and take damaged ones out of use", store.address());
+    let Some(found) = fed.run(&summary, job.then("salvage_packs"))? else { return Ok(()) };
+
+    if !found.is_empty() {
+        fill_gaps(&fed, &spare, originals)?;
+    }
+    let all = refill(&fed, &spare, is_gappy)?;
+    if found.is_empty() {
+        return record_repair(&store, &all, true);
+    }
+    let damage = Damage::find(&store, &all)?;
+    if !damage.is_empty() {
+        record_repair(&store, &all, false)?;
+        let lines = Vec::from_iter(damage.iter().map(Damage::describe)).join("\n");
+        if let Some(why) = trouble {
+            fail!("some data are still missing, and the other copy doesn't open: {why}\n{lines}");
+        }
+        let advice = match originals || record(&all, COPY).is_some() {
+            true => format!("Should they be given up? Then run this again with `--var give_up={}`", code(&damage)),
+            false => "The saved hosts may have them: run repository-check.toml with `--var repair=true`".to_owned(),
+        };
+        fail!("these data can't be repaired from {}. Nothing was removed.\n{lines}\n{advice}", machine.name());
+    }
+    let Some(ended) = store.attempt("read all data again", Job::of("check_data", ["--read-data"]))? else {
+        return Ok(());
+    };
+    record_repair(&store, &all, ended.code == 0)?;
+    ensure!(ended.code == 0, "the repository is still damaged, so its disk may be failing: {}", restic_error(&ended));
+    Ok(())
+}
+
+/// Brings back the data of damaged snapshots. The snapshots themselves keep their ids.
+fn fill_gaps(store: &Store<'_>, spare: &Snapshots, originals: bool) -> Result<()> {
+    let before = store.list()?;
+    let damage = Damage::find(store, &before)?;
+    let twins = Vec::from_iter(damage.iter().filter_map(|it| spare.find(it.snapshot.lasting_id())).map(|it| &it.id));
+    if !twins.is_empty() {
+        store.run(
+            &format!("fetch the data of {} from the other copy", count(twins.len(), "snapshot")),
+            Job::of("copy_again", twins),
+        )?;
+    }
+    if originals && !damage.is_empty() {
+        let options = [format!("--host={REPAIR}"), format!("--tag={}", proof::TAG)];
+        store.run("read the originals of damaged files", Job::of("reread_originals", options))?;
+    }
+    let after = store.list()?;
+    if let Some(pulls) = record(&after, COPY).filter(|it| damage.iter().any(|own| own.snapshot == *it)) {
+        store.run("write the record of the copy again", Job::of("write_record", store::options(COPY, &pulls.tags)))?;
+    }
+    let is_twin = |it: &Snapshot| before.find(it.lasting_id()).is_some() && before.0.iter().all(|old| old.id != it.id);
+    let helpers = after.0.iter().filter(|it| it.host == REPAIR || is_twin(it));
+    let records = damage.iter().map(|it| it.snapshot).filter(|it| it.host == COPY);
+    let broken = Damage::find(store, &after)?.into_iter().map(|it| it.snapshot).filter(|it| it.has_tag(proof::TAG));
+    let ids = BTreeSet::from_iter(helpers.chain(records).chain(broken).map(|it| &it.id));
+    store.run("remove the snapshots that only served the repair", Job::of("remove_snapshots", ids)).map(drop)
+}
+
+/// Brings back the snapshots that the first repository had at the last pull, if it has lost some. Returns all.
+fn refill(store: &Store<'_>, copy: &Snapshots, is_gappy: bool) -> Result<Snapshots> {
+    let (all, arrivals) = (store.list()?, Arrivals::of(copy));
+    let lost = arrivals.lost(&all, copy);
+    let ids = Vec::from_iter(missing(copy, &all).into_iter().filter(|it| arrivals.is_current(it)).map(|it| &it.id));
+    if ids.is_empty() || !is_gappy && lost.is_empty() && backups(&all).next().is_some() {
+        return Ok(all);
+    }
+    store.run(
+        &format!("fetch {} from the second copy", count(ids.len(), "lost snapshot")),
+        Job::of("copy_snapshots", ids),
+    )?;
+    let after = store.list()?;
+    ensure!(!missing(copy, &after).iter().any(|it| arrivals.is_current(it)), "some snapshots didn't arrive");
+    call_for_backups(store, lost, "its repository was refilled from the second copy, which may lack the last night")?;
+    Ok(after)
+}
+
+/// Tells `runbook status` that these names need a new backup.
+fn call_for_backups(store: &Store<'_>, nights: Vec<&Snapshot>, reason: &str) -> Result<()> {
+    for name in BTreeSet::from_iter(nights.iter().map(|it| &it.host)) {
+        warn!("{name} needs a new backup: {reason}");
+        let mut repository = store.0.clone();
+        repository.key.name.clone_from(name);
+        repository.report_suspect(&[format!("{reason}. The next backup settles that")])?;
+    }
+    Ok(())
+}
+
+pub(crate) fn give_up(wanted: GiveUp) -> Result<()> {
+    let machine = Machine::target("host")?;
+    let store = wanted.login.open(&machine)?;
+    let all = store.list()?;
+    let damage = Damage::find(&store, &all)?;
+    if damage.is_empty() {
+        return Ok(());
+    }
+    ensure!(
+        code(&damage) == wanted.code,
+        "the damage isn't that of {} any more: run it again with only `--var repair=true`",
+        wanted.code
+    );
+    if record(&all, COPY).is_none() {
+        let nights = all.0.iter().filter(|it| it.number(NUMBER_TAG) > 0 && !it.has_tag(proof::TAG));
+        // A night's parts have its name and a dot.
+        let is_hit = |night: &&Snapshot| {
+            damage.iter().any(|it| format!("{}.", it.snapshot.host).starts_with(&format!("{}.", night.host)))
+        };
+        call_for_backups(&store, nights.filter(is_hit).collect(), "damaged data were given up")?;
+    }
+
+    let (partly, wholly): (Vec<_>, Vec<_>) = damage.iter().partition(|it| it.is_of_files);
+    let mut job = Job::of("remove_snapshots", wholly.iter().map(|it| &it.snapshot.id));
+    partly.iter().for_each(|it| job.add("remove_damaged_files", [&it.snapshot.id, INCOMPLETE_TAG]));
+    let site = &store.0.site;
+    let are_gone =
+        site.look_command(KIT, &[Job::of("look_snapshots_are_gone", damage.iter().map(|it| &it.snapshot.id))])?;
+    let batch =
+        site.long_change(format!("give up the damaged data of {}", count(damage.len(), "snapshot")), KIT, &[job])?;
+    batch
+        .with(|change| change.done_when(are_gone).irreversible(CONSEQUENCE).alters([store.0.facet()]))
+        .run_all()
+        .map(drop)
+}

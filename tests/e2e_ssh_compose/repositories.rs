@@ -1,0 +1,94 @@
+//! A repository without a second copy: damage, a full disk, and its loss.
+
+use runbook_tests::{DockerHost, LAB_REGISTRY, Outcome, tests_dir};
+
+use crate::house::{House, PASSWORD, wipe, words};
+
+pub(crate) const SUMS: &str = "cd /srv/photos/data; sha256sum *";
+
+pub(crate) fn start_photos(house: &House) -> DockerHost<'_> {
+    let docker = house.start_nas("h1");
+    docker.sudo(&format!(
+        "mkdir -p /srv/photos/data; cd /srv/photos; head -c 3M /dev/urandom > data/cat
+         for n in $(seq 9); do seq $n 999999 > data/list-$n; done
+         echo 'services: {{app: {{image: {LAB_REGISTRY}/busy:1, network_mode: none, stop_signal: KILL, restart: unless-stopped,
+           volumes: [./data:/data]}}}}' > compose.yaml; docker compose up -d"
+    ));
+    docker
+}
+
+/// Returns a script that overwrites some stored bytes of the last night's cat.
+pub(crate) fn rot(repository: &str) -> String {
+    format!(
+        r#"ask() {{ RESTIC_PASSWORD={PASSWORD} restic --no-lock --no-cache -q -r {repository} "$@"; }}
+        night=$(ask snapshots --json --tag compose | grep -o '"id":"[^"]*' | tail -n 1 | cut -c 7-)
+        blob=$(ask cat tree $night:/srv/photos/data | grep -oE '[0-9a-f]{{64}}' | head -n 1)
+        pack=$(ask find --blob --show-pack-id $blob | sed -n 's/^Object belongs to pack //p' | head -n 1)
+        at=$(for it in $(ask list index); do ask cat index $it; done | grep -o "$blob[^}}]*offset.:[0-9]*" | head -n 1)
+        echo rotten-bytes | dd of=$(ls {repository}/data/*/$pack) bs=1 seek=$((${{at##*:}} + 99)) conv=notrunc"#
+    )
+}
+
+fn with_yes(house: &House, name: &str, inputs: &[&str]) -> Outcome {
+    house.env.run(&[&words(&house.arguments("exec", name, inputs))[..], &["--yes"]].concat())
+}
+
+fn house() -> House {
+    let house = House::new();
+    house.copy_recovery(&tests_dir().join("../runbooks"), "repository-check");
+    house
+}
+
+#[test]
+fn damage_is_repaired_from_the_originals_or_named_before_it_is_given_up() {
+    let house = house();
+    let (docker, check) = (start_photos(&house), |inputs: &[&str]| with_yes(&house, "repository-check", inputs));
+    house.exec("compose-save", &[]).ok();
+    check(&[]).ok();
+    docker.sudo(&rot(&house.repository));
+    check(&[]).code(1).stderr_has("is damaged");
+    house.env.run(&["status", "--refresh"]).code(10).stdout_has("--var repair=true");
+    check(&["repair=true"]).ok();
+    house.restic(&docker, "check --read-data");
+    house.restic(&docker, "dump latest /srv/photos/data/cat | cmp - /srv/photos/data/cat");
+
+    docker.sudo(&format!("{}; head -c 3M /dev/urandom > /srv/photos/data/cat", rot(&house.repository)));
+    let named = check(&["repair=true"]).code(1).stderr_has("lacks /srv/photos/data/cat");
+    let code = &named.stderr[named.stderr.find("give_up=loss-").expect("it asks")..][..21];
+    check(&["repair=true", "give_up=loss-00000000"]).code(1);
+    assert!(house.restic(&docker, "ls latest").contains("/cat"));
+    check(&["repair=true", code]).ok();
+    house.restic(&docker, "check --read-data");
+    let rest = house.restic(&docker, "ls latest --tag incomplete");
+    assert!(rest.contains("/list-9") && !rest.contains("/cat\n"), "{rest}");
+    house.env.run(&["status", "--refresh", "--json"]).code(10).stdout_has("were given up");
+
+    house.exec("compose-save", &[]).ok();
+    let saved = docker.sudo(SUMS);
+    wipe(&docker);
+    house.exec("compose-host", &[]).ok();
+    assert_eq!(docker.sudo(SUMS), saved);
+    docker.sudo("mv /mnt/backup/restic /mnt/backup/gone");
+    house.env.run(&["status", "--refresh", "--json"]).code(10).stdout_has("there is no repository");
+}
+
+#[test]
+fn a_full_disk_is_announced_and_retention_still_makes_room() {
+    let mut house = house();
+    "/mnt/small/restic".clone_into(&mut house.repository);
+    let docker = start_photos(&house);
+    docker.sudo("mkdir /mnt/small; mount -t tmpfs -o size=200m tmpfs /mnt/small; cp -a /mnt/backup/restic /mnt/small");
+    let night = |keep: &str| {
+        docker.sudo("head -c 3M /dev/urandom | dd of=/srv/photos/data/cat bs=1k seek=1 conv=notrunc");
+        with_yes(&house, "compose-save", &[keep])
+    };
+    (0..3).for_each(|_| drop(night("keep=").ok()));
+    with_yes(&house, "repository-check", &[]).ok();
+    docker.sudo("head -c 100M /dev/zero > /mnt/small/films");
+    with_yes(&house, "repository-check", &[]).code(1).stderr_has("make room");
+    docker.sudo("cat /dev/zero >> /mnt/small/films || :");
+    night("keep=1 last").code(1);
+    assert_eq!(house.restic(&docker, "snapshots --json --tag compose").matches("short_id").count(), 1);
+    night("keep=1 last").ok();
+    house.restic(&docker, "check --read-data");
+}
