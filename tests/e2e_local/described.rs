@@ -275,13 +275,16 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     // The runbooks with which `inspect` asks its plugin and installs programs, and an input of that plugin.
     ("runbook-controller/src/inspect.rs", &["core/package", "compose"]),
     ("runbook-controller/src/inspect/render.rs", &["foreign/inspect", "foreign"]),
+    // The runbook with which `status --refresh` opens a repository.
+    ("runbook-controller/src/status/open.rs", &["repository/look"]),
     // A file system and its program, which have the same name as a plugin.
     ("runbook-machine/src/shell/mounts.rs", &["zfs"]),
     // A key of borgmatic that has the same name as a plugin.
     ("runbook-controller/src/inspect/configuration.rs", &["container"]),
     // The runbooks that `init` and `schedule --on` write to set hosts up, and the labels that `init` gives.
     ("runbook-controller/src/access.rs", &["system/key-pair", "system/ssh-key"]),
-    ("runbook-controller/src/init/backups.rs", &["core/directory", "core/file", "core/block", "backup"]),
+    ("runbook-controller/src/init/access.rs", &["core/directory", "core/file", "core/block", "system/user", "backup"]),
+    ("runbook-controller/src/init/backups.rs", &["backup"]),
     (
         "runbook-controller/src/init/inspect.rs",
         &["microk8s", "nodes", "k3s", "proxmox", "zfs", "datastore", "etcd", "kubeadm", "talos", "unifi"],
@@ -313,7 +316,8 @@ fn standard_names() -> Regex {
         let plugin = manifest["name"].as_str().expect("a name");
         let of_plugin = manifest["action"].as_array().expect("actions").iter();
         actions.extend(of_plugin.map(|action| format!("{plugin}/{}", action["name"].as_str().expect("a name"))));
-        plugins.push(plugin.to_owned());
+        // This one is also the name of an input that the language knows.
+        plugins.extend((plugin != "repository").then(|| plugin.to_owned()));
     }
     assert!(actions.len() > 100, "{actions:?}");
     actions.sort_by_key(|name| std::cmp::Reverse(name.len()));

@@ -65,11 +65,11 @@ fn the_second_copy_outlives_a_host_that_deletes_all_that_it_can_reach() {
 
     // A forgotten key would let the host in.
     let key = docker.sudo("ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/old; cat /root/.ssh/old.pub");
-    sh(pi, &format!("echo '{key}' >> /home/{LOGIN_FREE}/.ssh/authorized_keys"));
+    sh(pi, &format!("mkdir -p /root/.ssh; echo '{key}' >> /root/.ssh/authorized_keys"));
     job(&house, "compose-save", true);
     job(&house, "repository-check", true);
     assert!(job(&house, "repository-copy", false).contains("nas has an SSH key for"));
-    sh(pi, &format!("sed -i '$d' /home/{LOGIN_FREE}/.ssh/authorized_keys"));
+    sh(pi, "rm /root/.ssh/authorized_keys");
 
     let (saved, files) = (docker.sudo(SUMS), || sh(pi, &format!("find {COPY} -type f | sort")));
     let before = files();

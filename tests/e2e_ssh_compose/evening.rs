@@ -55,7 +55,8 @@ fn one_command_leads_to_a_nightly_backup_that_comes_back_on_another_host() {
     std::fs::remove_file(env.work().join("hosts.toml")).expect("the house has written it");
     write_ssh_files(&house, "h1");
     lend_plugins_to_jobs(pi);
-    sh(vault, &format!("chgrp root ~{LOGIN_PASSWORD}/.ssh/authorized_keys"));
+    // Root has made this file, and has left it in its own group.
+    sh(vault, &format!("cd ~{LOGIN_PASSWORD}; mkdir .ssh; touch .ssh/authorized_keys; chown -R {LOGIN_PASSWORD} .ssh"));
 
     let passwords = [
         ("password for sudo on nas: ", SUDO_PASSWORD),

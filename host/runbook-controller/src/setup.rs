@@ -111,6 +111,8 @@ impl<'a> SetupBuilder<'a> {
             Some(("password".to_owned(), self.secret(&format!("Password for {what} on {}", host.name), password)))
         };
         declared.extend(password("the login", &host.password));
+        // The host of a job is local there, and still has the settings of its login.
+        declared.retain(|key, _| host.transport != Transport::Local || key == "transport");
         let method = match host.elevation.method {
             BecomeMethod::Sudo if is_root => "sudo",
             BecomeMethod::Doas if is_root => "doas",

@@ -13,6 +13,7 @@ mod json_pointer;
 pub mod parse;
 pub mod plan;
 pub mod prepare;
+mod repositories;
 pub mod resolve;
 pub mod schema_json;
 pub mod secret_outputs;

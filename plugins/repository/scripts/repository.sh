@@ -24,8 +24,11 @@ look_own_keys() {
 
 # Prints each line of authorized_keys, behind its user.
 look_accepted_keys() {
+  names=$(/usr/sbin/sshd -T 2> /dev/null | sed -n 's/^authorizedkeysfile //p')
   list_homes | while read -r user home; do
-    for file in "$home"/.ssh/authorized_keys "$home"/.ssh/authorized_keys2; do
+    for file in $names .ssh/authorized_keys .ssh/authorized_keys2; do
+      case $file in *%*) file=$(echo "$file" | sed "s|%h|$home|; s|%u|$user|") ;; esac
+      case $file in /*) ;; *) file=$home/$file ;; esac
       [ ! -f "$file" ] || awk -v user="$user" '/^[ \t]*[^ \t#]/ { print user, $0 }' "$file"
     done
   done
