@@ -52,6 +52,10 @@ fn the_second_copy_outlives_a_host_that_deletes_all_that_it_can_reach() {
     env.run(&["status", "--json"]).ok().stdout_has("\"All is well.\"").stdout_has("a saved host: yes");
     assert!(job(&house, "compose-prove", true).contains("of the second copy"));
 
+    sh(pi, "grep -F 'runbook-copy:*:' /etc/shadow; rm ~runbook-copy/.ssh/authorized_keys");
+    env.run(&["status", "--refresh"]).code(10).stdout_has("\n  runbook init --access");
+    env.run(&["init", "--access"]).ok();
+
     // Each copy mends the other, although the original has changed.
     docker.sudo("head -c 3M /dev/urandom > /srv/photos/data/cat");
     let (first, repair) = (format!("/home/{LOGIN_FREE}/restic"), ["--var", "repair=true", "--yes"]);

@@ -1,4 +1,4 @@
-//! A repository without a second copy: damage, a full disk, and its loss.
+//! Repositories in folders: damage, a full disk, and lost snapshots.
 
 use runbook_tests::{DockerHost, LAB_REGISTRY, Outcome, tests_dir};
 
@@ -91,4 +91,40 @@ fn a_full_disk_is_announced_and_retention_still_makes_room() {
     assert_eq!(house.restic(&docker, "snapshots --json --tag compose").matches("short_id").count(), 1);
     night("keep=1 last").ok();
     house.restic(&docker, "check --read-data");
+}
+
+#[test]
+fn lost_snapshots_are_noticed_in_each_copy_and_two_histories_need_an_answer() {
+    let house = house();
+    let docker = start_photos(&house);
+    house.copy_recovery(&tests_dir().join("../runbooks"), "repository-copy");
+    house.env.write("hosts.toml", house.lab.inventory("h1", "nas").replace("\"docker\"", "\"docker\", \"keeper\""));
+    let pull =
+        |more: &[&str]| with_yes(&house, "repository-copy", &[more, &["copy_repository=/mnt/backup/copy"]].concat());
+    let night = |name: &str| {
+        docker.sudo(&format!("date > /srv/photos/data/{name}"));
+        house.exec("compose-save", &[]).ok();
+    };
+    docker.sudo("cd /mnt/backup; cp -a restic empty; cp -a restic copy");
+    ["first", "second"].into_iter().for_each(night);
+    pull(&[]).ok();
+    for (folder, host, complaint) in [("restic", "nas._moment", "lacks the last backup"), ("copy", "nas", "has lost 2")]
+    {
+        docker.sudo(&format!(
+            "RESTIC_PASSWORD={PASSWORD} restic -r /mnt/backup/{folder} forget --host {host} --unsafe-allow-remove-all"
+        ));
+        house.env.run(&["status", "--refresh", "--json"]).code(10).stdout_has(complaint);
+        pull(&["repair=true"]).ok();
+        house.env.run(&["status", "--refresh", "--json"]).nowhere(complaint);
+    }
+
+    docker.sudo("cd /mnt/backup; rm -r restic; mv empty restic");
+    night("third");
+    let saved = docker.sudo(SUMS);
+    pull(&[]).code(1).stderr_has("has lost the last backups of nas");
+    pull(&["repair=true"]).code(1).stderr_has("two histories");
+    pull(&["repair=true", "newest=first"]).ok();
+    wipe(&docker);
+    house.env.run(&["exec", "compose-host.toml", "--var", "repository=/mnt/backup/copy"]).ok();
+    assert_eq!(docker.sudo(SUMS), saved);
 }

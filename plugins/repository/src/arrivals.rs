@@ -43,6 +43,12 @@ impl Arrivals {
         self.seen.get(short_id(snapshot)).is_some_and(|(_, last)| *last == self.last_pull().0)
     }
 
+    /// Counts the snapshots of the last pull that the copy no longer has.
+    pub(crate) fn vanished(&self, copy: &Snapshots) -> usize {
+        let present = BTreeSet::from_iter(contents(copy).map(short_id));
+        self.seen.iter().filter(|(id, (_, last))| *last == self.last_pull().0 && !present.contains(id.as_str())).count()
+    }
+
     /// Returns the tags of the record after a pull.
     pub(crate) fn after_pull(mut self, first: &Snapshots, copy: &Snapshots, now: i64) -> Vec<String> {
         let (number, present) = (self.last_pull().0 + 1, BTreeSet::from_iter(contents(copy).map(short_id)));
@@ -65,13 +71,19 @@ impl Arrivals {
         contents(copy).filter(|it| !self.is_current(it) && self.seen.get(short_id(it)).is_some_and(is_spent)).collect()
     }
 
-    /// Returns the nights that the first repository has lost without getting later ones. Retention never does that.
+    /// Returns the nights that the first repository has lost without getting later ones, and the lost changes of nights
+    /// that it still has. Retention does neither.
     pub(crate) fn lost<'s>(&self, first: &Snapshots, copy: &'s Snapshots) -> Vec<&'s Snapshot> {
         let last =
             BTreeMap::from_iter(backups(first).filter(|it| is_night(it)).map(|it| (&it.host, it.number(NUMBER_TAG))));
         let is_lost =
             |it: &&Snapshot| last.get(&it.host).map_or(self.is_current(it), |last| *last < it.number(NUMBER_TAG));
-        backups(copy).filter(|it| is_night(it)).filter(is_lost).collect()
+        let changes = backups(first).filter(|it| first.was_cut_off(it)).filter_map(|it| copy.changes_during(it));
+        backups(copy)
+            .filter(|it| is_night(it))
+            .filter(is_lost)
+            .chain(changes.filter(|it| self.is_current(it)))
+            .collect()
     }
 
     /// True if a restore of a night that the copy has could take this new snapshot for it, or for a part of it.
@@ -87,7 +99,7 @@ impl Arrivals {
     }
 }
 
-fn is_night(snapshot: &Snapshot) -> bool {
+pub(crate) fn is_night(snapshot: &Snapshot) -> bool {
     snapshot.number(NUMBER_TAG) > 0
 }
 

@@ -3,9 +3,10 @@
 use runbook_backup_core::jobs::Job;
 use runbook_backup_core::repository::{LEAST_ROOM, restic_error};
 use runbook_backup_core::snapshots::{Snapshot, Snapshots};
-use runbook_backup_core::words::size;
+use runbook_backup_core::words::{count, size};
 use runbook_sdk::prelude::*;
 
+use crate::arrivals::Arrivals;
 use crate::protection::{self, KEY, PROTECTED};
 use crate::store::{AT, CHECK, COPY, Login, Store, backups, record, short_id};
 
@@ -32,7 +33,7 @@ pub(crate) struct Wanted {
 /// The state of a repository. Times are in seconds since 1970.
 #[derive(Default, Output)]
 pub(crate) struct Health {
-    /// The short ids of the snapshots with data.
+    /// The short ids of the snapshots with data, without nights that were cut off.
     snapshots: Vec<String>,
     /// Its bytes, as of the last check if there was one.
     size: Option<u64>,
@@ -52,8 +53,10 @@ pub(crate) struct Health {
 
 impl Health {
     fn of(store: &Store<'_>, all: &Snapshots, size: Option<u64>) -> Result<Self> {
-        let snapshots = Vec::from_iter(backups(all).map(|it| short_id(it).to_owned()));
-        ensure!(!snapshots.is_empty(), "the repository opens, but has no backup");
+        ensure!(backups(all).next().is_some(), "the repository opens, but has no backup");
+        let vanished = Arrivals::of(all).vanished(all);
+        ensure!(vanished == 0, "the copy has lost {} of its last pull", count(vanished, "snapshot"));
+        let snapshots = backups(all).filter(|it| !all.was_cut_off(it)).map(|it| short_id(it).to_owned()).collect();
         let (check, copy, free) = (record(all, CHECK), record(all, COPY), store.0.free_room()?);
         Ok(Self {
             snapshots,

@@ -9,7 +9,7 @@ use runbook_backup_core::snapshots::{INCOMPLETE_TAG, NUMBER_TAG, Snapshot, Snaps
 use runbook_backup_core::words::count;
 use runbook_sdk::prelude::*;
 
-use crate::arrivals::{Arrivals, missing};
+use crate::arrivals::{Arrivals, is_night, missing};
 use crate::check::record_repair;
 use crate::damage::{Damage, code};
 use crate::store::{self, COPY, KIT, Login, OtherCopy, REPAIR, Store, backups, record};
@@ -29,6 +29,9 @@ pub(crate) struct Repair {
     /// Creates the repository anew if it's gone.
     #[input(default = false)]
     create: bool,
+    /// Whose last night counts as the newest, if the repository has got new ones after a loss: "first" or "copy".
+    #[input(default = "", pattern = "^(first|copy)?$")]
+    newest: String,
 }
 
 /// The `with` of `give-up`.
@@ -41,15 +44,18 @@ pub(crate) struct GiveUp {
     code: String,
 }
 
-pub(crate) fn repair(Repair { login, other, originals, create }: Repair) -> Result<()> {
+pub(crate) fn repair(Repair { login, other, originals, create, newest }: Repair) -> Result<()> {
     let machine = Machine::target("host")?;
     let (store, twin) = (login.open(&machine)?, login.open_at(&machine, &other.copy_repository, &other.copy_env)?);
     let (spare, trouble) = match (!other.copy_repository.is_empty()).then(|| twin.list()).transpose() {
         Err(error) if error.kind() == Kind::Failed => (Snapshots::default(), Some(error.message().to_owned())),
         listed => (listed?.unwrap_or_default(), None),
     };
-    let (fed, mut job, mut is_gappy) = (store.fed_by(&twin), Job::default(), true);
-    if let Some(all) = store.list_if_any()? {
+    let (fed, mut job) = (store.fed_by(&twin), Job::default());
+    let advice =
+        "if its `config` or `keys` are damaged, move the repository aside, and repeat this with `--var create=true`";
+    let listed = if spare.0.is_empty() { store.list_if_any() } else { store.list_if_any().context(advice) };
+    if let Some(all) = listed? {
         let files = store.0.site.lines(Job::new("look_snapshot_files"))?;
         // A snapshot that has arrived meanwhile isn't damaged.
         let readable = BTreeSet::from_iter(all.0.into_iter().chain(store.list()?.0).map(|it| it.id));
@@ -57,7 +63,6 @@ pub(crate) fn repair(Repair { login, other, originals, create }: Repair) -> Resu
             warn!("the snapshot {id:.8} can't be read, and is renamed to damaged-snapshot-{id}");
             job.add("set_snapshot_aside", [id]);
         }
-        is_gappy = !job.is_empty();
     } else {
         ensure!(
             backups(&spare).next().is_some(),
@@ -78,7 +83,7 @@ pub(crate) fn repair(Repair { login, other, originals, create }: Repair) -> Resu
     if !found.is_empty() {
         fill_gaps(&fed, &spare, originals)?;
     }
-    let all = refill(&fed, &spare, is_gappy)?;
+    let all = refill(&fed, &spare, &newest)?;
     if found.is_empty() {
         return record_repair(&store, &all, true);
     }
@@ -130,22 +135,44 @@ fn fill_gaps(store: &Store<'_>, spare: &Snapshots, originals: bool) -> Result<()
     store.run("remove the snapshots that only served the repair", Job::of("remove_snapshots", ids)).map(drop)
 }
 
-/// Brings back the snapshots that the first repository had at the last pull, if it has lost some. Returns all.
-fn refill(store: &Store<'_>, copy: &Snapshots, is_gappy: bool) -> Result<Snapshots> {
+/// Brings back the snapshots that the first repository had at the last pull. Returns all that it has then.
+fn refill(store: &Store<'_>, copy: &Snapshots, newest: &str) -> Result<Snapshots> {
     let (all, arrivals) = (store.list()?, Arrivals::of(copy));
-    let lost = arrivals.lost(&all, copy);
+    let lost = Vec::from_iter(arrivals.lost(&all, copy).into_iter().filter(|it| is_night(it)));
     let ids = Vec::from_iter(missing(copy, &all).into_iter().filter(|it| arrivals.is_current(it)).map(|it| &it.id));
-    if ids.is_empty() || !is_gappy && lost.is_empty() && backups(&all).next().is_some() {
+    if ids.is_empty() {
         return Ok(all);
     }
     store.run(
         &format!("fetch {} from the second copy", count(ids.len(), "lost snapshot")),
-        Job::of("copy_snapshots", ids),
+        join_histories(&all, copy, &lost, newest)?.then("copy_snapshots").args(ids),
     )?;
     let after = store.list()?;
     ensure!(!missing(copy, &after).iter().any(|it| arrivals.is_current(it)), "some snapshots didn't arrive");
     call_for_backups(store, lost, "its repository was refilled from the second copy, which may lack the last night")?;
     Ok(after)
+}
+
+/// Puts the nights that were saved after a loss into their place. They have the numbers of lost ones, and were never
+/// compared with those: they may be the newest data, or those of an empty host. So the user decides.
+fn join_histories(first: &Snapshots, copy: &Snapshots, lost: &[&Snapshot], newest: &str) -> Result<Job> {
+    let mut job = Job::default();
+    for night in missing(first, copy).into_iter().rev().filter(|it| is_night(it) && newest != "copy") {
+        let Some(last) = lost.iter().rfind(|it| it.host == night.host) else { continue };
+        ensure!(
+            newest == "first",
+            "{} has two histories. The copy's ends on {}, and the first repository has got a night on {}, without \
+             knowing that. If the host had all of its data then, add `--var newest=first`; otherwise `--var \
+             newest=copy`. The other nights stay until they expire",
+            night.host,
+            last.minute(),
+            night.minute()
+        );
+        let (old, lost) = (night.number(NUMBER_TAG), last.number(NUMBER_TAG));
+        let tags = [format!("--remove={NUMBER_TAG}{old}"), format!("--add={NUMBER_TAG}{}", old.saturating_add(lost))];
+        job = job.then("change_tags").args(tags).arg(&night.id);
+    }
+    Ok(job)
 }
 
 /// Tells `runbook status` that these names need a new backup.

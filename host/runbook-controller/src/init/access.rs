@@ -111,6 +111,8 @@ fn add_access(builder: &mut SetupBuilder<'_>, client: &str, mut route: Vec<Hop>,
         (keeper.login.user, command) = (READER.to_owned(), "internal-sftp -R");
         let mut with = table([("name", READER.into()), ("home", format!("/var/lib/{READER}").into())]);
         with.extend(table([("system", true.into()), ("create_home", true.into())]));
+        // No password fits this. Without PAM, sshd would refuse the usual `!` even with a key.
+        with.insert("password_hash".to_owned(), "*".into());
         builder.become_root_on(&keeper.name);
         builder.step("reader", "system/user", &keeper.name, with);
     }

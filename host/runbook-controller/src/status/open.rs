@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use runbook_language::plan::{Repository, Uses};
-use runbook_model::event::Event;
+use runbook_model::event::{Event, StepOutcome};
 use runbook_model::manifest::Action;
 use runbook_model::manifest::condition::is_unknown;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::backup_place::Place;
 use crate::error::ControllerError;
@@ -28,6 +28,10 @@ pub(crate) struct OpenedRepository {
     /// The runbook that checks it, if there is one.
     pub(super) checked_by: Option<String>,
     pub(super) is_copy: bool,
+    /// True for a second copy as a saved host reads it. That is only shown if it fails.
+    pub(super) is_shared_copy: bool,
+    /// True if the host that opens it couldn't be reached.
+    pub(super) is_host_down: bool,
     pub(super) is_off_site: bool,
     /// True if it's on the host that writes to it.
     pub(super) is_on_its_host: bool,
@@ -103,6 +107,15 @@ pub(super) fn uses(session: &Session) -> BTreeMap<String, RepositoryUse> {
             it.checked_by = it.checked_by.take().or(file.map(|it| it.to_string_lossy().into_owned()));
             let inputs = hosts.entry(host.clone()).or_insert_with(|| inputs.clone());
             Repository::fill_in(declared, &action.inputs, inputs, Some(host));
+
+            let is_shared =
+                |it: &&Repository| it.host.is_some() && entry.is_some_and(|own| it.copy_of.as_ref() == Some(&own.name));
+            if let Some(copy) = declared.iter().find(is_shared).filter(|_| checks(action)) {
+                let name = format!("{}, as {host} reads it,", copy.name);
+                let inputs = json!({ "repository": copy.address, "password": inputs["password"] });
+                let it = OpenedRepository { name: name.clone(), is_shared_copy: true, ..OpenedRepository::default() };
+                found.insert(name, (it, [(host.clone(), inputs)].into()));
+            }
         }
     });
     found
@@ -118,7 +131,9 @@ pub(crate) async fn open(session: &Session, frontend: &Frontend) -> Result<Vec<O
                     (repository.health, repository.error) = (Some(health), None);
                     break;
                 }
-                Err(why) => repository.error = repository.error.or(Some(why)),
+                Err((outcome, why)) => {
+                    (repository.is_host_down, repository.error) = (outcome == StepOutcome::Unreachable, Some(why))
+                }
             }
         }
         all.push(repository);
@@ -131,7 +146,7 @@ async fn look(
     host: &str,
     inputs: &Value,
     frontend: &Frontend,
-) -> Result<Result<RepositoryHealth, String>, ControllerError> {
+) -> Result<Result<RepositoryHealth, (StepOutcome, String)>, ControllerError> {
     let mut builder = SetupBuilder::new(session);
     let mut value = |name: &str, value: &Value| match value.as_str() {
         Some(text) => builder.text(text),
@@ -149,10 +164,10 @@ async fn look(
             Event::StepFinished { outcome, outputs, .. } if outcome.is_ok() => {
                 serde_json::from_value(outputs).ok().map(Ok)
             }
-            Event::StepFinished { reason, .. } => reason.map(Err),
+            Event::StepFinished { outcome, reason, .. } => reason.map(|why| Err((outcome, why))),
             _ => None,
         });
-    Ok(results.into_iter().next().unwrap_or_else(|| Err(format!("{host} gave no answer"))))
+    Ok(results.into_iter().next().unwrap_or_else(|| Err((StepOutcome::Unreachable, format!("{host} gave no answer")))))
 }
 
 /// Opens the repositories of an installed job with its stored secrets, and returns the results as JSON.

@@ -125,8 +125,8 @@ pub(super) fn judge(evidence: &Evidence, verdict: &mut Verdict) -> Vec<Repositor
         let (name, ago) = (one_line(&it.name), verdict.ago(it.at));
         let facts = match (&it.error, &it.health) {
             (Some(why), _) => {
-                let text = format!("The repository {name} wasn't in order {ago}: {why}");
-                verdict.add(Urgency::Repository, text, Some(verdict.status_command("--refresh")));
+                let (text, command) = remedy(it, verdict);
+                verdict.add(Urgency::Repository, format!("The repository {name} {text} ({ago}): {why}"), Some(command));
                 vec![("opened", Fact::new(FactState::Bad, format!("failed {ago}: {why}"), Some(it.at)))]
             }
             (None, None) => vec![(
@@ -137,7 +137,20 @@ pub(super) fn judge(evidence: &Evidence, verdict: &mut Verdict) -> Vec<Repositor
         };
         RepositoryStatus { name, facts }
     };
-    evidence.repositories.iter().map(judge).collect()
+    let (shared, own): (Vec<_>, Vec<_>) = evidence.repositories.iter().partition(|it| it.is_shared_copy);
+    own.into_iter().chain(shared.into_iter().filter(|it| it.error.is_some())).map(judge).collect()
+}
+
+/// Says what is wrong with a repository that has an error, and which command may help.
+fn remedy(it: &OpenedRepository, verdict: &Verdict) -> (&'static str, String) {
+    match &it.checked_by {
+        _ if it.is_host_down => {
+            ("wasn't opened. If a host was replaced, update the jobs", verdict.folder_command("schedule", "--update"))
+        }
+        _ if it.is_shared_copy => ("doesn't open", "runbook init --access".to_owned()),
+        Some(file) => ("isn't in order", format!("{} --var repair=true", verdict.command("exec", file))),
+        None => ("isn't in order", verdict.status_command("--refresh")),
+    }
 }
 
 fn facts(
