@@ -283,7 +283,10 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ("runbook-controller/src/inspect/configuration.rs", &["container"]),
     // The runbooks that `init` and `schedule --on` write to set hosts up, and the labels that `init` gives.
     ("runbook-controller/src/access.rs", &["system/key-pair", "system/ssh-key"]),
-    ("runbook-controller/src/init/access.rs", &["core/directory", "core/file", "core/block", "system/user", "backup"]),
+    (
+        "runbook-controller/src/init/access.rs",
+        &["core/directory", "core/file", "core/block", "system/user", "system", "backup"],
+    ),
     ("runbook-controller/src/init/backups.rs", &["backup"]),
     (
         "runbook-controller/src/init/inspect.rs",

@@ -109,7 +109,8 @@ pub(super) fn ask_for_copy(scheme: Scheme, inventory: &Inventory, frontend: &Fro
         return Ok(());
     }
     let question = format!(
-        "Root on a saved host can destroy this repository. Another machine can pull a\nsecond copy, which it can't. Which one: {}? [none] ",
+        "Root on a saved host can destroy this repository. Another machine can pull a\nsecond copy, which it can't. \
+         Which one: {}? [none] ",
         hosts.join(", ")
     );
     let keeper = loop {

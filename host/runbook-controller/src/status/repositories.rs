@@ -56,7 +56,8 @@ pub(super) async fn refresh(
         for (it, (own, _)) in all.iter_mut().filter_map(|it| used.get(&it.name).map(|own| (it, own))) {
             it.checked_by = it.checked_by.take().or(own.checked_by.clone());
             it.is_off_site = own.is_off_site;
-            if used.len() == 1 {
+            // With several repositories, or a folder on each host, a backup may be in another one.
+            if used.len() == 1 && (!own.is_on_its_host || bare.used_targets().hosts.len() == 1) {
                 it.error = it.error.take().or_else(|| lost_backup(runbook, &bare, it.health.as_ref()?));
             }
         }
