@@ -130,6 +130,14 @@ fn a_cronjob_looks_after_its_own_cluster() {
     assert!(nightly["last"]["state"] == "good" && nightly["nights"].to_string().contains("good"), "{found}");
     assert_eq!(found["runs"][0]["run"], "nightly", "{found}");
 
+    // An edit reaches both, and their commands stay.
+    env.write("objects.yaml", "# {{ edited }}\n");
+    assert!(status(&[]).to_string().contains("an older copy of objects.yaml"));
+    env.run(&["schedule", "--update"]).ok();
+    assert!(cluster.kubectl(&["get", "configmap/runbook-exec-home", "-o", "json"]).contains("# {{ edited }}"));
+    assert!(cluster.kubectl(&["get", "cronjob/runbook-exec-home", "-o", "json"]).contains("--prune-after"));
+    env.run(&["status", "--refresh", "--json"]).nowhere("--update");
+
     // As the manual has it, for a run that was cut off.
     let once = cluster.kubectl(&[
         "create",

@@ -19,20 +19,22 @@ ask() { docker exec wiki-db-1 psql -U app -v ON_ERROR_STOP=1 -qAtc "$1"; }
 start() {
   mkdir -p "/srv/$1"
   cd "/srv/$1" || exit
-  source=$(folder_of "$1")
+  source=$(folder_of "$1") restart='restart: unless-stopped'
   if [ "$1" = wiki ]; then source=data; else mkdir -p "$source"; fi
   {
     echo 'services:'
-    echo "  app: { image: '$REGISTRY/busy:1', network_mode: none, stop_signal: KILL, volumes: ['$source:/data'] }"
+    echo "  app: { image: '$REGISTRY/busy:1', network_mode: none, stop_signal: KILL, $restart, volumes: ['$source:/data'] }"
     [ "$1" != wiki ] || cat << F
-  db: { image: '$REGISTRY/postgres:18', network_mode: none, volumes: ['db:/var/lib/postgresql'],
+  db: { image: '$REGISTRY/postgres:18', network_mode: none, $restart, volumes: ['db:/var/lib/postgresql'],
     environment: [POSTGRES_USER=app, POSTGRES_DB=app, POSTGRES_PASSWORD=hush-db] }
 volumes: { data: {}, db: {} }
 F
   } > compose.yaml
   docker compose up -d
-  [ "$1" != wiki ] || timeout 120 sh -c 'until docker exec wiki-db-1 pg_isready -h 127.0.0.1; do sleep 0.3; done'
+  [ "$1" != wiki ] || wait_for_database
 }
+
+wait_for_database() { timeout 120 sh -c 'until docker exec wiki-db-1 pg_isready -h 127.0.0.1; do sleep 0.3; done'; }
 
 # use APP NUMBER: an ordinary day. Logs are rotated, a queue fills or drains, and a table is renamed.
 use() {

@@ -47,6 +47,9 @@ fn damage_is_repaired_from_the_originals_or_named_before_it_is_given_up() {
     check(&[]).ok();
     docker.sudo(&rot(&house.repository));
     check(&[]).code(1).stderr_has("is damaged");
+    house.exec("compose-prove", &[]).code(1);
+    let ready = house.env.run(&words(&house.arguments("ready", "compose-host", &[])));
+    assert_ne!(ready.stdout_has("none has passed since").code, Some(0));
     house.env.run(&["status", "--refresh"]).code(10).stdout_has("--var repair=true");
     check(&["repair=true"]).ok();
     house.restic(&docker, "check --read-data");
@@ -108,7 +111,7 @@ fn lost_snapshots_are_noticed_in_each_copy_and_two_histories_need_an_answer() {
     docker.sudo("cd /mnt/backup; cp -a restic empty; cp -a restic copy");
     ["first", "second"].into_iter().for_each(night);
     pull(&[]).ok();
-    for (folder, host, complaint) in [("restic", "nas._moment", "lacks the last backup"), ("copy", "nas", "has lost 2")]
+    for (folder, host, complaint) in [("restic", "nas._moment", "lacks the last backup"), ("restic", "nas._images", "lacks the last backup"), ("copy", "nas", "has lost 2")]
     {
         docker.sudo(&format!(
             "RESTIC_PASSWORD={PASSWORD} restic -r /mnt/backup/{folder} forget --host {host} --unsafe-allow-remove-all"

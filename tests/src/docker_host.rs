@@ -195,10 +195,10 @@ impl DockerLab {
         let own_mounts = ["--mount", "--uts", "unshare", "--mount", "--propagation", "unchanged"];
         let store = if is_newest { "--feature=containerd-snapshotter" } else { "" };
         let daemon = spawn(&[&own_mounts[..], &["sh", "-euc", DOCKERD, "sh", text(&folder), store]].concat());
-        let mut docker = DockerHost { host, daemon, registry, log };
+        let mut docker = DockerHost { host, processes: Some(DockerProcesses { daemon, registry }) };
         wait_until("Docker and the registry have started", Duration::from_secs(120), || {
-            let ended = [&mut docker.daemon, &mut docker.registry].map(|child| child.try_wait().ok().flatten());
-            let log = read(&docker.log);
+            let DockerProcesses { daemon, registry } = docker.processes.as_mut().expect("they were just started");
+            let (ended, log) = ([daemon, registry].map(|child| child.try_wait().ok().flatten()), read(&log));
             assert_eq!(ended, [None, None], "{log}");
             log.contains("API listen on") && log.contains(&format!("listening on {LAB_REGISTRY}"))
         });
@@ -210,12 +210,40 @@ impl DockerLab {
 #[derive(Debug)]
 pub struct DockerHost<'a> {
     host: &'a SshHost,
+    processes: Option<DockerProcesses>,
+}
+
+/// The Docker and the registry of a host. Unlike a [`DockerHost`], they leave the lab free to switch machines off.
+#[derive(Debug)]
+pub struct DockerProcesses {
     daemon: Child,
     registry: Child,
-    log: PathBuf,
+}
+
+impl DockerProcesses {
+    /// Puts them together with their host again.
+    pub fn attach(self, host: &SshHost) -> DockerHost<'_> {
+        DockerHost { host, processes: Some(self) }
+    }
+}
+
+impl Drop for DockerProcesses {
+    fn drop(&mut self) {
+        if let Ok(None) = self.daemon.try_wait() {
+            let _ = kill_process(Pid::from_child(&self.daemon), Signal::TERM);
+        }
+        drop(self.daemon.wait());
+        drop(self.registry.kill());
+        drop(self.registry.wait());
+    }
 }
 
 impl DockerHost<'_> {
+    /// Lets go of the host. Docker goes on running.
+    pub fn detach(mut self) -> Option<DockerProcesses> {
+        self.processes.take()
+    }
+
     /// Runs a script as the login user, and returns its output.
     ///
     /// # Panics
@@ -246,8 +274,7 @@ impl DockerHost<'_> {
     /// Ends Docker, which keeps its containers. The host's next power cut goes back to the moment before.
     pub fn lose_power(mut self) {
         self.host.machine().note_cut();
-        let _ = kill_process(Pid::from_child(&self.daemon), Signal::TERM);
-        drop(self.daemon.wait());
+        self.processes = None;
     }
 
     fn run_as(&self, user: &str, script: &str) -> String {
@@ -261,12 +288,8 @@ impl DockerHost<'_> {
 impl Drop for DockerHost<'_> {
     fn drop(&mut self) {
         drop(Command::new("sh").args(["-c", END_SANDBOXES, "sh", text(&self.host.machine().layer())]).output());
-        drop(self.host.run(&["sh", "-c", "docker ps -aq | xargs -r docker rm -f"]));
-        if let Ok(None) = self.daemon.try_wait() {
-            let _ = kill_process(Pid::from_child(&self.daemon), Signal::TERM);
+        if self.processes.is_some() {
+            drop(self.host.run(&["sh", "-c", "docker ps -aq | xargs -r docker rm -f"]));
         }
-        drop(self.daemon.wait());
-        drop(self.registry.kill());
-        drop(self.registry.wait());
     }
 }

@@ -49,7 +49,7 @@ pub use cluster::Cluster;
 pub use component::component;
 pub use cuts::{cuts, every_cut};
 pub use docker::Docker;
-pub use docker_host::{DockerHost, DockerLab, LAB_REGISTRY};
+pub use docker_host::{DockerHost, DockerLab, DockerProcesses, LAB_REGISTRY};
 pub use env::{TestEnv, behind, shared_cache};
 pub use fixture::Fixture;
 pub use gateway::{Gateway, Mishap};

@@ -56,13 +56,14 @@ const KUBEADM: [&str; 3] = [
 /// Runs one soak, and returns true if it has found nothing.
 type Soak = fn(&Request) -> bool;
 
-const SOAKS: [(&str, Soak); 14] = [
+const SOAKS: [(&str, Soak); 15] = [
     ("evenings", evenings),
     ("plans", plans),
     ("random", random),
     ("actions", actions),
     ("compose", compose),
     ("lives", lives),
+    ("year", year),
     ("power", power),
     ("dqlite", dqlite),
     ("etcd", etcd),
@@ -152,6 +153,11 @@ fn compose(request: &Request) -> bool {
 fn lives(request: &Request) -> bool {
     let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_compose", "lives::"];
     program() && seeded(&test, request, 1)
+}
+
+fn year(_: &Request) -> bool {
+    let test = ["test", "--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_compose", "lives::year"];
+    program() && ends_well(cargo(&test).args(["--", "--ignored", "--nocapture"]))
 }
 
 fn power(request: &Request) -> bool {

@@ -30,6 +30,14 @@ impl JobOriginals {
         }
     }
 
+    /// The annotation of a CronJob with its [stamp](Self::stamp).
+    pub(crate) const ANNOTATION: &str = "runbook/originals";
+
+    /// Returns the version, and a digest of the files.
+    pub(crate) fn stamp(&self) -> String {
+        format!("{} {:.16}", self.version, sha256(String::from_iter(self.files.values().cloned()).as_bytes()))
+    }
+
     /// Names the first thing that the job has in another state than this computer.
     pub(crate) fn difference(&self) -> Option<String> {
         let file = self.files.iter().find(|(path, then)| digest(path) != **then);

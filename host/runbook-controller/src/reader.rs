@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use runbook_model::call::{Answer, CallError, Command, Output, ReadOp, Response, SshRead, Target};
+use runbook_model::call::{KubeRead, ResourceKind, Selector, Answer, CallError, Command, Output, ReadOp, Response, SshRead, Target};
 use runbook_model::redact::Redactor;
 use runbook_traits::backend::{Backend as _, CallContext, NoProgress, NoRuns, Secrets};
 use tokio_util::sync::CancellationToken;
@@ -29,6 +29,12 @@ pub(crate) struct TargetReader {
     backends: Backends,
     secrets: Arc<Secrets>,
     redactor: Redactor,
+}
+
+/// Selects all objects of a kind in version `v1`.
+pub(crate) fn selector(group: &str, kind: &str, namespace: Option<&str>) -> Selector {
+    let kind = ResourceKind { group: group.to_owned(), version: "v1".to_owned(), kind: kind.to_owned() };
+    Selector { kind, namespace: namespace.map(str::to_owned), labels: None, fields: None }
 }
 
 impl TargetReader {
@@ -79,6 +85,19 @@ impl TargetReader {
             _ => None,
         }
         .ok_or_else(|| CallError::Failed(format!("{host} gave an answer of another kind")))
+    }
+
+    pub(crate) async fn list(&self, cluster: &str, selector: Selector) -> Result<Vec<serde_json::Value>, CallError> {
+        let (read, deadline) = (ReadOp::Kube(KubeRead::List { selector }), Instant::now() + Duration::from_secs(30));
+        match self.read(&Target::Cluster(cluster.to_owned()), &read, deadline).await? {
+            Answer::Objects(objects) => Ok(objects),
+            _ => Err(CallError::Failed(format!("{cluster} gave an answer of another kind"))),
+        }
+    }
+
+    /// Lists the CronJobs of this name in all namespaces.
+    pub(crate) async fn cronjobs(&self, cluster: &str, name: &str) -> Result<Vec<serde_json::Value>, CallError> {
+        self.list(cluster, Selector { fields: Some(format!("metadata.name={name}")), ..selector("batch", "CronJob", None) }).await
     }
 
     /// Closes the connections, and abandons those that don't close in time.

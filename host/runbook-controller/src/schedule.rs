@@ -29,7 +29,7 @@ pub use install::{InstalledJob, prepare_install};
 pub use retry::{JobAttempt, retry_if_due};
 pub use systemd::{SystemdUnits, write_units};
 pub(crate) use systemd::{runbook_of_service, stored_secrets};
-pub use update::jobs_on_hosts;
+pub use update::{UpdatePlace, installed_jobs, prepare_cronjob_update};
 
 /// Describes what to schedule.
 #[derive(Clone)]

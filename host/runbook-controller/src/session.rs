@@ -70,6 +70,18 @@ pub async fn prepare(request: &SessionRequest, frontend: &Frontend) -> Result<Se
     prepare_loaded(loaded, &values, selection, &request.file, frontend).await
 }
 
+/// Prepares a session that only has the secrets of logins.
+pub(crate) async fn prepare_logins(file: &Path, vars: &[(String, String)], frontend: &Frontend) -> Result<Session, ControllerError> {
+    let (mut loaded, mut given) =
+        (load::load(file, FileCheck::Skip, frontend)?, vars.iter().cloned().collect());
+    loaded.runbook.use_repositories(&mut given);
+    let logins = load::secrets_of_logins(&loaded.runbook)?;
+    let secrets = loaded.runbook.inputs.iter().filter(|it| it.kind == InputType::Secret && !logins.contains(&it.name));
+    let secrets = secrets.map(|input| (input.name.clone(), inputs::placeholder(&input.name))).collect();
+    let values = InputValues { given, secrets };
+    prepare_loaded(loaded, &values, StepSelection::default(), file, frontend).await
+}
+
 /// Prepares a session with placeholders for all secrets, so that none is read or asked for.
 pub(crate) async fn prepare_without_secrets(
     file: &Path,
@@ -81,16 +93,6 @@ pub(crate) async fn prepare_without_secrets(
     let secrets = loaded.runbook.inputs.iter().filter(|input| input.kind == InputType::Secret);
     let secrets = secrets.map(|input| (input.name.clone(), inputs::placeholder(&input.name))).collect();
     let values = InputValues { given, secrets };
-    prepare_loaded(loaded, &values, StepSelection::default(), file, frontend).await
-}
-
-/// Prepares a session with placeholders for all secrets that logins don't need.
-pub(crate) async fn prepare_for_logins(file: &Path, frontend: &Frontend) -> Result<Session, ControllerError> {
-    let loaded = load::load(file, FileCheck::Exists, frontend)?;
-    let logins = load::secrets_of_logins(&loaded.runbook)?;
-    let secrets = loaded.runbook.inputs.iter().filter(|it| it.kind == InputType::Secret && !logins.contains(&it.name));
-    let secrets = secrets.map(|input| (input.name.clone(), inputs::placeholder(&input.name))).collect();
-    let values = InputValues { secrets, ..InputValues::default() };
     prepare_loaded(loaded, &values, StepSelection::default(), file, frontend).await
 }
 

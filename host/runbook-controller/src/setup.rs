@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use runbook_language::plan::{BecomeMethod, Host, Transport};
+use runbook_language::plan::{BecomeMethod, Cluster, Host, Kubeconfig, Transport};
 use runbook_language::prepare;
 use toml::{Table, Value};
 
@@ -31,6 +31,7 @@ pub(crate) struct SetupBuilder<'a> {
     /// The hosts on which steps run, and those of them on which they need root.
     hosts: BTreeSet<String>,
     as_root: BTreeSet<String>,
+    clusters: Table,
 }
 
 /// Builds a table from keys and values.
@@ -40,8 +41,8 @@ pub(crate) fn table<const N: usize>(entries: [(&str, Value); N]) -> Table {
 
 impl<'a> SetupBuilder<'a> {
     pub(crate) fn new(origin: &'a Session) -> Self {
-        let (hosts, as_root) = Default::default();
-        Self { origin, inputs: Table::new(), secrets: BTreeMap::new(), steps: Vec::new(), hosts, as_root }
+        let (hosts, as_root, clusters) = Default::default();
+        Self { origin, inputs: Table::new(), secrets: BTreeMap::new(), steps: Vec::new(), hosts, as_root, clusters }
     }
 
     /// Returns a value that stands for this text, which is never evaluated as a template.
@@ -70,11 +71,37 @@ impl<'a> SetupBuilder<'a> {
 
     /// Adds a step, and returns its id: `id`, or that with a number if it is taken.
     pub(crate) fn step(&mut self, id: &str, uses: &str, host: &str, with: Table) -> String {
+        self.hosts.insert(host.to_owned());
+        self.add(id, uses, ("on", host), with)
+    }
+
+    /// Adds a step on a cluster, which is reached as in the original runbook.
+    pub(crate) fn cluster_step(&mut self, id: &str, uses: &str, cluster: &Cluster, with: Table) {
+        let inventory = &self.origin.inventory;
+        let kubeconfig = match cluster.kubeconfig.clone() {
+            Kubeconfig::File(list) => {
+                let files = list.split(':').filter(|it| !it.is_empty());
+                self.text(&Vec::from_iter(files.map(|it| prepare::absolute(it, &inventory.folder, &inventory.home))).join(":"))
+            }
+            Kubeconfig::Host { hosts, command, privileged } => {
+                self.hosts.extend(hosts.clone());
+                self.as_root.extend(hosts.clone());
+                table([("hosts", hosts.into()), ("command", command.into()), ("privileged", privileged.into())]).into()
+            }
+        };
+        let mut declared = table([("kubeconfig", kubeconfig)]);
+        let texts = [("context", &cluster.context), ("server", &cluster.server), ("via", &cluster.via), ("uid", &cluster.uid)];
+        declared.extend(texts.into_iter().filter_map(|(key, text)| Some((key.to_owned(), text.clone()?.into()))));
+        self.hosts.extend(cluster.via.clone());
+        self.clusters.insert(cluster.name.clone(), declared.into());
+        self.add(id, uses, ("cluster", &cluster.name), with);
+    }
+
+    fn add(&mut self, id: &str, uses: &str, target: (&str, &str), with: Table) -> String {
         let ids = (1..).map(|number| if number == 1 { id.to_owned() } else { format!("{id}_{number}") });
         let is_free = |id: &String| self.steps.iter().all(|step| step["id"].as_str() != Some(id));
         let id = ids.into_iter().find(is_free).unwrap_or_default();
-        self.hosts.insert(host.to_owned());
-        let keys = [("id", id.as_str()), ("uses", uses), ("on", host)].map(|(key, value)| (key, value.into()));
+        let keys = [("id", id.as_str()), ("uses", uses), target].map(|(key, value)| (key, value.into()));
         self.steps.push(table(keys));
         self.set("with", with.into());
         id
@@ -141,6 +168,7 @@ impl<'a> SetupBuilder<'a> {
             ("name", name.as_str().into()),
             ("inputs", self.inputs.into()),
             ("hosts", hosts.into()),
+            ("clusters", self.clusters.into()),
             ("step", self.steps.into()),
         ]);
         let file = dirs::state()?.join("setup").join(format!("{name}.toml"));

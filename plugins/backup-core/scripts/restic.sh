@@ -97,7 +97,7 @@ repository_digest() { printf %s "$RESTIC_REPOSITORY" | sha256sum; }
 # create_repository OPTION...
 create_repository() {
   ! grep -qsxF "$(repository_digest)" "$known_repositories" ||
-    fail "the repository of earlier backups is gone: is its disk mounted? To start a new one, remove $known_repositories"
+    fail "the repository of earlier backups is gone: is its disk mounted? A repair refills it from a second copy. To start a new one, remove $known_repositories"
   # Another host may be creating it, too.
   restic init "$@" > /dev/null || read_repository cat config > /dev/null
 }
@@ -150,9 +150,23 @@ on_storage() (
   printf 'cd "%s"\n%s\n' "$folder" "$*" | timeout 120 sftp -q -b - -- "$server"
 )
 
-# Prints the free bytes on the repository's disk, if they can be known.
+# Prints the free bytes on the repository's disk, unless its server doesn't tell them.
 look_repository_room() {
-  on_storage df | awk '/Avail/ { at = /Mounted/ ? 4 : 3; getline; if ($(at - 2) > 0) printf "%.0f\n", 1024 * $at }'
+  case $RESTIC_REPOSITORY in /* | local:/* | sftp:*) ;; *) return 0 ;; esac
+  on_storage df > "$scratch" || { on_storage ls config > /dev/null; return; }
+  awk '/Avail/ { at = /Mounted/ ? 4 : 3; getline; if ($(at - 2) > 0) printf "%.0f\n", 1024 * $at }' "$scratch"
+}
+
+# Prints the newest indexes and snapshots of an SFTP repository, as far as they are empty.
+look_unflushed_files() {
+  on_storage "$(printf 'ls -lnt %s\n' index snapshots)" > "$scratch"
+  awk '/^sftp>/ { is_newest = 1; next } $5 > 0 { is_newest = 0 } is_newest && $NF ~ /^[a-z]*\/[0-9a-f]*$/ { print $NF }' "$scratch"
+}
+
+# The index is rebuilt first, since only these files show that it's needed. That drops the empty indexes.
+remove_unflushed_files() {
+  when_unlocked restic --no-cache rebuild-index
+  for file in $(look_unflushed_files); do on_storage rm "$file" > /dev/null; done
 }
 
 look_snapshots_are_gone() {

@@ -92,7 +92,32 @@ impl<'a> Repository<'a> {
 
     /// Returns the free bytes on its disk. Only folders and SFTP servers tell them.
     pub fn free_room(&self) -> Result<Option<u64>> {
-        Ok(self.site.lines(Job::new("look_repository_room"))?.concat().parse().ok())
+        Ok(self.site.lines(Job::new("look_repository_room")).context("measuring the room")?.concat().parse().ok())
+    }
+
+    /// True if its disk is known to be full.
+    pub fn is_full(&self) -> Result<bool> {
+        match self.free_room() {
+            Err(error) if error.kind() == Kind::Failed => Ok(false),
+            free => Ok(free?.is_some_and(|free| free < LEAST_ROOM)),
+        }
+    }
+
+    /// Removes the empty files that a power cut of an SFTP server leaves, since restic doesn't flush there. A host still
+    /// has them in its cache, so its next backup would rely on data that never arrived.
+    pub fn clean_up_after_power_cut(&self) -> Result<()> {
+        if !self.key.repository.to_string().starts_with("sftp:") {
+            return Ok(());
+        }
+        // If the server can't be asked, the backup itself says why.
+        let looked = self.site.look_at([Job::new("look_unflushed_files")]).if_known()?;
+        if looked.is_none_or(|[ended]| ended.lines.is_empty()) {
+            return Ok(());
+        }
+        warn!("the newest files of the repository are empty, as after a power cut of its server. They are removed");
+        let jobs = [Job::new("remove_unflushed_files")];
+        let batch = self.site.long_change("remove empty files from the repository", self.site.kit, &jobs)?;
+        batch.with(|change| change.repeats().alters([self.facet()])).run_all().map(drop)
     }
 
     /// Returns the repository as a new machine sees it: without the host's cache, which would hide damage.

@@ -18,6 +18,9 @@ pub const NUMBER_TAG: &str = "night=";
 /// The start of a tag that names an earlier night, which retention has to keep.
 pub const KEEP_TAG: &str = "keep=";
 
+/// The start of a tag that names another snapshot with data of this night. An empty one stands for itself.
+pub const NEEDS_TAG: &str = "needs=";
+
 /// The tag of a backup in which files are missing.
 pub const INCOMPLETE_TAG: &str = "incomplete";
 
@@ -88,6 +91,12 @@ impl Snapshot {
         self.tags.iter().filter_map(move |tag| tag.strip_prefix(prefix))
     }
 
+    /// Returns the short ids of the other snapshots with its data, if its tags list them.
+    pub fn needs(&self) -> Option<BTreeSet<String>> {
+        self.values(NEEDS_TAG).next()?;
+        Some(self.values(NEEDS_TAG).filter(|id| !id.is_empty()).map(str::to_owned).collect())
+    }
+
     /// Returns the number in the tag that starts with `prefix`, or 0.
     pub fn number(&self, prefix: &str) -> u64 {
         self.values(prefix).find_map(|value| value.parse().ok()).unwrap_or_default()
@@ -150,6 +159,11 @@ impl Snapshots {
     /// True if a backup has ended before it had caught up on them.
     pub fn was_cut_off(&self, night: &Snapshot) -> bool {
         night.has_tag(CATCHES_UP_TAG) && self.changes_during(night).is_none()
+    }
+
+    /// True if all snapshots that belong to a night are there.
+    pub fn has_all_of(&self, night: &Snapshot) -> bool {
+        !self.was_cut_off(night) && night.needs().iter().flatten().all(|id| self.find(id).is_some())
     }
 
     /// Orders the snapshots of each name by their numbers. One without a number follows the night before its time.

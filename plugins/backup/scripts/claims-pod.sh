@@ -2,10 +2,12 @@
 #
 #   out|in|is-in NAMESPACE POD UID FOLDER [ASIDE]                  the pod has the volume at /volume
 #   run NAMESPACE POD UID COMMAND...
+#   watch NAMESPACE NAME UID KIND SCRIPT ARG...                    starts claims-watch.sh; NAME is one of its workloads
+#   unwatch NAMESPACE - - -
 #   database NAMESPACE POD UID FOLDER CONTAINER MOUNT SCRIPT...    the scripts are pod-postgres.sh and its libraries
 set -eu
 PATH=$PATH:/usr/local/bin:/snap/bin
-namespace=$1 pod=$2 uid=$3 folder=$4 aside=${5:-} container=
+namespace=$1 pod=$2 uid=$3 folder=$4 aside=${5:-} container='' kind=pod
 new=/volume/.runbook-new
 
 fail() {
@@ -18,7 +20,7 @@ find_kubectl() {
   own=$(getent passwd "${SUDO_USER:-${DOAS_USER:-root}}" | cut -d : -f 6)/.kube/config
   for kubectl in 'microk8s kubectl' 'k3s kubectl' 'kubectl --kubeconfig=/etc/kubernetes/admin.conf' "kubectl --kubeconfig=$own" \
     'kubectl --kubeconfig=/var/lib/runbook-datastore/kubeconfig'; do
-    found=$($kubectl --request-timeout=30s -n "$namespace" get pod "$pod" -o 'jsonpath={.metadata.uid}' 2> /dev/null) || continue
+    found=$($kubectl --request-timeout=30s -n "$namespace" get "$kind" "$pod" -o 'jsonpath={.metadata.uid}' 2> /dev/null) || continue
     [ "$found" != "$uid" ] || return 0
   done
   fail "no kubectl on this host reaches the cluster: install one, with a kubeconfig in $own"
@@ -118,6 +120,21 @@ if [ "$0" = run ]; then
   shift 3
   find_kubectl
   in_pod "$@" < /dev/null
+  exit
+fi
+token=/run/runbook-watch-$namespace
+if [ "$0" = watch ]; then
+  kind=$4 script=$5
+  shift 5
+  find_kubectl
+  echo $$ > "$token"
+  set -- sh -c "$script" "$token" $$ "$kubectl" "$namespace" "$@"
+  systemd-run --quiet --collect "--setenv=PATH=$PATH" --setenv=HOME=/root "$@" 2> /dev/null || (setsid "$@" < /dev/null > /dev/null 2>&1 &)
+  exit
+elif [ "$0" = unwatch ]; then
+  state=$(cat "$token" 2> /dev/null) || :
+  rm -f "$token"
+  [ "$state" != started ] || fail "this run was away for so long that the apps of $namespace were started: their copy may be torn"
   exit
 fi
 case $folder in *..* | *[!A-Za-z0-9_./-]*) exit 2 ;; /var/lib/runbook-claims/?*/?*) ;; *) exit 2 ;; esac

@@ -21,5 +21,6 @@ pub(crate) mod stage;
 mod storage;
 pub(crate) mod survey;
 mod usage;
+pub(crate) mod watch;
 mod work;
 mod workloads;

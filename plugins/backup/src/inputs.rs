@@ -193,6 +193,9 @@ pub(crate) struct Prune {
     /// Name of the backup. restic stores it as the host name of the snapshots.
     #[input(pattern = "^[A-Za-z0-9][A-Za-z0-9_.-]*$")]
     pub(crate) name: String,
+    /// Removes nothing unless the repository's disk is full, as is wise after a failed backup.
+    #[input(default = false)]
+    pub(crate) only_if_full: bool,
     /// Only snapshots with all of these tags. Those that `backup/save` didn't make always stay.
     #[input(default = ["runbook"])]
     pub(crate) tags: Vec<String>,

@@ -29,6 +29,7 @@ runbook_sdk::plugin! {
         "access" => access::converge;
         "check-claims" => claims::check::converge;
         "stage-claims" => claims::stage::converge;
+        "watch-apps" => claims::watch::converge;
         "copy-claims" => claims::copy::converge;
         "confirm-claims" => claims::confirm::converge;
         "survey-claims" => claims::survey::converge;

@@ -23,6 +23,9 @@ pub(crate) fn converge(input: Prune) -> Result<Pruned> {
     let machine = Machine::target("host")?;
     let mut repository = Backups::new(&machine, input.key(), &input.tags);
     repository.repository.site.reads = vec!["elsewhere".to_owned()];
+    if input.only_if_full && !repository.is_full()? {
+        return Ok(Pruned { removed: Vec::new(), kept: Vec::new() });
+    }
     let name = &input.name;
     let expects_backup = repository.is_about_to_change()?;
     // It may be the name of a Docker host's stack.

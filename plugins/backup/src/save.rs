@@ -62,6 +62,7 @@ pub(crate) fn converge(input: Save) -> Result<Saved> {
         invalid!("paths: {wrong:?} is not absolute");
     }
     let (backups, began) = (Backups::new(&machine, input.key(), tags), seconds_now());
+    backups.clean_up_after_power_cut()?;
     let listed = backups.list().if_known()?;
     let all = listed.as_ref().map(|listed| backups.snapshots_if_any(listed)).transpose()?.flatten();
     if let (Some(listed), None, false) = (&listed, &all, input.create) {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use runbook_backup_core::repository::LEAST_ROOM;
 use runbook_backup_core::retention::{Moment, Policy, spent_markers};
 use runbook_sdk::prelude::*;
 
@@ -40,7 +39,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Pruned> {
     let (host, is_outdated) = Site::even_in_a_plan(&machine, kit::RESTIC)?;
     let repository = Repository::new(&host, wanted.key());
     let name = &wanted.name;
-    if wanted.only_if_full && repository.free_room()?.is_none_or(|free| free >= LEAST_ROOM) {
+    if wanted.only_if_full && !repository.is_full()? {
         return Ok(Pruned::default());
     }
     let expects_backup = repository.is_about_to_change()?;
@@ -95,17 +94,18 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Pruned> {
 /// The ids of the snapshots that a catalog refers to. Older versions of restic have given short ones.
 type References = BTreeSet<String>;
 
-/// Reads the catalogs of some backups, and returns a result for each.
+/// Returns a result for each backup. The last one's catalog is always read, so that damage stops the pruning.
 fn references(repository: &Repository<'_>, backups: &[&Snapshot]) -> Result<Vec<Result<References>>> {
-    let mut all = Vec::new();
-    for some in backups.chunks(AT_A_TIME) {
-        let jobs: Vec<Job> = some.iter().map(|backup| repository.file_job(&backup.id, CATALOG)).collect();
-        for (backup, ended) in some.iter().zip(repository.site.look(kit::RESTIC, &jobs)?) {
+    let mut all = Vec::from_iter(backups.iter().map(|it| Ok(it.needs().unwrap_or_default())));
+    let unknown = backups.iter().enumerate().filter(|(at, it)| it.needs().is_none() || at + 1 == backups.len());
+    for some in Vec::from_iter(unknown).chunks(AT_A_TIME) {
+        let jobs: Vec<Job> = some.iter().map(|(_, backup)| repository.file_job(&backup.id, CATALOG)).collect();
+        for ((at, backup), ended) in some.iter().zip(repository.site.look(kit::RESTIC, &jobs)?) {
             let catalog = match ended.code {
                 0 => Catalog::parse(&ended.lines.join("\n"), &backup.id),
                 _ => Err(Error::failed(restic_error(&ended))),
             };
-            all.push(catalog.map(|mut it| it.stored_mut().map(|stored| stored.snapshot.clone()).collect()));
+            all[*at] = catalog.map(|mut it| it.stored_mut().map(|stored| stored.snapshot.clone()).collect());
         }
     }
     Ok(all)

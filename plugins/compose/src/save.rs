@@ -77,6 +77,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
     let (host, _) = Site::even_in_a_plan(&machine, kit::DOCKER)?;
     let repository = Repository::new(&host, wanted.key());
     let (name, began) = (&wanted.name, seconds_now());
+    repository.clean_up_after_power_cut()?;
 
     let [a, b, c, d, e] = Docker::jobs();
     let last_backup = Job::new("look_note").arg("last-backup");

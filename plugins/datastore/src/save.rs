@@ -43,6 +43,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let machine = Machine::target("host")?;
     let (repository, folder, began) =
         (wanted.login.open(&machine, &wanted.name)?, data_folder(&wanted.name), time::now());
+    repository.clean_up_after_power_cut()?;
     let listed = repository.site.look_at([Job::new("look_snapshots")]).if_known()?;
     let all = listed.map(|[listed]| repository.snapshots_if_any(&listed)).transpose()?.flatten().unwrap_or_default();
     let own = Vec::from_iter(all.0.iter().filter(|it| it.host == wanted.name));

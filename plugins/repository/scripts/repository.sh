@@ -41,6 +41,12 @@ look_writable() {
   runuser -u "$1" -- find "$2/" -maxdepth 2 -name lost+found -prune -o -writable -print -quit
 }
 
+# Tries the login in the environment. Without one for S3, restic would ask a cloud's metadata service for it.
+look_login() {
+  case ${AWS_ACCESS_KEY_ID:+key}$RESTIC_REPOSITORY in s3:*) set -- -o s3.unsafe-anonymous-auth=true ;; esac
+  timeout -s KILL 30 restic --no-lock --no-cache "$@" cat config > /dev/null
+}
+
 # Lets a user's group read a repository. restic gives new files the group's rights of `config`: USER FOLDER
 share_folder() {
   group=$(id -g "$1" 2> /dev/null) || return 0
@@ -75,8 +81,8 @@ check_data() {
 # Adds a record. It's dated long ago, so that `restic restore latest` finds a backup: OPTION...
 write_record() { when_unlocked write_marker '--time=2001-01-01 12:00:00' "$@"; }
 
-# An append-only server refuses this: ID...
-drop_records() { [ $# = 0 ] || timeout 30 restic forget -- "$@" > /dev/null || :; }
+# Prints `kept` if that fails, as on an append-only server: ID...
+drop_records() { [ $# = 0 ] || timeout 30 restic forget -- "$@" > /dev/null || echo kept; }
 
 # copy_snapshots ID...
 copy_snapshots() {

@@ -33,7 +33,7 @@ pub(crate) struct Wanted {
 /// The state of a repository. Times are in seconds since 1970.
 #[derive(Default, Output)]
 pub(crate) struct Health {
-    /// The short ids of the snapshots with data, without nights that were cut off.
+    /// The short ids of the snapshots with data, without nights that lack a part.
     snapshots: Vec<String>,
     /// Its bytes, as of the last check if there was one.
     size: Option<u64>,
@@ -56,7 +56,7 @@ impl Health {
         ensure!(backups(all).next().is_some(), "the repository opens, but has no backup");
         let vanished = Arrivals::of(all).vanished(all);
         ensure!(vanished == 0, "the copy has lost {} of its last pull", count(vanished, "snapshot"));
-        let snapshots = backups(all).filter(|it| !all.was_cut_off(it)).map(|it| short_id(it).to_owned()).collect();
+        let snapshots = backups(all).filter(|it| all.has_all_of(it)).map(|it| short_id(it).to_owned()).collect();
         let (check, copy, free) = (record(all, CHECK), record(all, COPY), store.0.free_room()?);
         Ok(Self {
             snapshots,

@@ -68,15 +68,24 @@ pub(crate) fn test(first: &Login, copy: &Store<'_>, check: Option<&Snapshot>, re
         let writable =
             site.lines(Job::of("look_writable", [reader, folder])).context(format!("reading it as {reader}"))?;
         writable.first().map(|path| format!("the user {reader} can write to {path}"))
-    } else if address.starts_with("rest:") || copy.0.key.env.keys().any(|name| first.env.contains_key(name)) {
-        match first.open_at(site.machine, &copy.0.key.repository, &first.env)?.list() {
-            Err(error) if error.kind() == Kind::Failed => None,
-            opened => opened.map(|_| Some("it opens with nothing but the first repository's login".to_owned()))?,
+    } else if address.starts_with("rest:") || address.starts_with("s3:") {
+        let as_saved_host = first.open_at(site.machine, &copy.0.key.repository, &first.env)?;
+        let [tried] = as_saved_host.0.site.look_at([Job::new("look_login")])?;
+        if tried.code != 0 && !is_refusal(&tried.errors()) {
+            return Ok(Protection::Unknown("its server has neither accepted nor refused their login"));
         }
-    } else if copy.0.key.env.is_empty() {
-        return Ok(Protection::Unknown("the logins of its server can't be seen from here"));
+        (tried.code == 0).then(|| "it opens with nothing but the first repository's login".to_owned())
     } else {
-        None
+        return Ok(Protection::Unknown("the logins of its server can't be seen from here"));
     };
-    Ok(way_in.map_or(Protection::Tested, Protection::Broken))
+    Ok(match way_in {
+        Some(way) => Protection::Broken(way),
+        None if accepted.is_empty() => Protection::Unknown("no file of the keeper lists the SSH keys that it accepts"),
+        None => Protection::Tested,
+    })
+}
+
+/// True if restic's complaint has a server's refusal. It has no exit code for that.
+fn is_refusal(said: &str) -> bool {
+    ["(401)", "(403)", "Access Denied", "Access Key Id you provided"].iter().any(|words| said.contains(words))
 }

@@ -115,7 +115,10 @@ impl Store<'_> {
         tags.extend([proof::TAG.to_owned(), all.next_tag(kind), format!("{AT}{}", time::now())]);
         let earlier = all.0.iter().filter(|it| it.host == kind).map(|it| &it.id);
         let job = Job::of("write_record", options(kind, &tags)).then("drop_records").args(earlier);
-        self.run("record the result in the repository", job).map(drop)
+        if self.run("record the result in the repository", job)?.is_some_and(|lines| lines == ["kept"]) {
+            warn!("earlier records of the host {kind} stay, since the repository is locked or append-only");
+        }
+        Ok(())
     }
 }
 

@@ -251,3 +251,27 @@ fn the_next_night_starts_the_app_that_a_killed_one_has_stopped() {
     house.serves("ding\n");
     assert!(house.restic("ls latest").contains("/today"));
 }
+
+#[test]
+fn a_node_starts_the_app_if_the_night_never_comes_back() {
+    let house = House::new();
+    let cluster = &house.bench.cluster;
+    runbook_tests::install_programs(house.lab.host("h1"), "kubectl", &["kubectl"]);
+    house.give_kubeconfig();
+    assert_ne!(house.run(&["exec", "claims-save.toml", "--drill-kill", "namespace[${NAMESPACE}]/saved"]).code, Some(0));
+    assert_eq!(cluster.get("deployment/chime").expect("the app exists")["spec"]["replicas"], 0);
+    cluster.kubectl(&["--namespace=kube-system", "patch", "lease/runbook", "-p", r#"{"spec": {"leaseDurationSeconds": 1}}"#]);
+    cluster.wait_for("deployment/chime", "it runs again", |app| app["spec"]["replicas"] == 1);
+    house.run(&["exec", "claims-save.toml"]).ok();
+}
+
+#[test]
+fn retention_makes_room_on_a_full_disk() {
+    let house = House::new();
+    let sh = |script| assert!(house.lab.host("h1").run(&["sh", "-ec", script]).status.success(), "{script}");
+    sh("cd /srv; mv restic old; mkdir restic; mount -t tmpfs -o size=30m tmpfs restic; cp -a old/. restic");
+    (0..2).for_each(|_| drop(house.run(&["exec", "claims-save.toml"]).ok()));
+    sh("cd /srv/restic; head -c 8M /dev/zero > runbook-reserve; cat /dev/zero > films || :");
+    house.run(&["exec", "claims-save.toml", "--yes", "--var", "keep=1 last"]).ok();
+    assert_eq!(house.restic("list snapshots").lines().count(), 1);
+}

@@ -37,7 +37,7 @@ impl House {
         self.run(&[&["exec", "--abandon", "--yes", file, "--var", &mover, "--var", IMAGE], more].concat())
     }
 
-    fn give_kubeconfig(&self) {
+    pub(super) fn give_kubeconfig(&self) {
         let (mover, kubeconfig) = (self.lab.host("h1"), self.bench.cluster.kubectl(&["config", "view", "--flatten"]));
         mover.machine().put(format!("/home/{LOGIN_FREE}/.kube/config"), &kubeconfig, 0o600);
         mover.machine().put("/etc/kubernetes/admin.conf", kubeconfig, 0o600);

@@ -132,8 +132,8 @@ pub(crate) struct Schedule {
     /// Set an input
     #[arg(long = "var", value_name = "NAME=VALUE", value_parser = name_and_value)]
     pub(crate) vars: Vec<(String, String)>,
-    /// Give the jobs on other hosts today's files, secrets and program. Their times and notifications stay
-    #[arg(long, group = "on_host", conflicts_with_all = ["vars", "exec", "yes", "at", "notify", "ping", "metrics", "start", "output", "kubernetes"])]
+    /// Give all jobs today's files, secrets and program. Their times and notifications stay
+    #[arg(long, group = "on_host", conflicts_with_all = ["vars", "exec", "yes", "at", "notify", "ping", "metrics", "start", "output"])]
     pub(crate) update: bool,
     /// Run the runbook instead of checking for drift
     #[arg(long)]

@@ -98,7 +98,7 @@ async fn set_up_access(verbose: bool) -> Result<u8, ControllerError> {
             worst = worst.max(Some(run_part(setup, verbose).await?));
         }
     }
-    if runbook_controller::schedule::jobs_on_hosts(Path::new(".")).is_ok_and(|jobs| !jobs.is_empty()) {
+    if runbook_controller::schedule::installed_jobs(Path::new(".")).is_ok_and(|jobs| !jobs.is_empty()) {
         hint("after the recovery, `runbook schedule --update` lets the nightly jobs reach the new machine");
     }
     worst.ok_or_else(|| ControllerError::usage("there is no access to set up"))

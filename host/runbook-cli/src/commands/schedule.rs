@@ -7,7 +7,7 @@ use jiff::tz::TimeZone;
 use runbook_controller::clock;
 use runbook_controller::error::ControllerError;
 use runbook_controller::monitoring::MonitoredJob;
-use runbook_controller::schedule::{self, InstalledJob, ScheduleOptions, ScheduleTime};
+use runbook_controller::schedule::{self, InstalledJob, ScheduleOptions, ScheduleTime, UpdatePlace};
 use runbook_model::exit_code;
 
 use super::exec::run_installation;
@@ -49,20 +49,18 @@ pub(crate) async fn run(args: &args::Schedule) -> Result<u8, ControllerError> {
     }
 }
 
-/// Updates the jobs on other hosts. A failure doesn't keep the others from their update.
+/// Updates all jobs. A failure doesn't keep the others from their update.
 async fn update(of: &Path, args: &args::Schedule) -> Result<u8, ControllerError> {
-    let jobs = schedule::jobs_on_hosts(of)?;
+    let jobs = schedule::installed_jobs(of)?;
     if jobs.is_empty() {
-        return Err(ControllerError::usage(format!("no job of {} is known to be on another host", of.display()))
-            .hint("a timer on this computer runs the files themselves, and a CronJob has to be applied again"));
+        return Err(ControllerError::usage(format!("no job of {} is known on this computer", of.display())));
     }
     // An installation changes the current folder.
     let programs: Result<Vec<_>, _> = args.program.iter().map(std::path::absolute).collect();
     let (programs, mut worst) = (programs.map_err(ControllerError::usage)?, exit_code::SUCCESS);
-    for (host, job) in jobs {
-        let result = install(&ScheduleOptions { store_secrets: args.store_secrets, ..job }, &host, &programs).await;
-        let code = match result {
-            Ok((code, _)) => code,
+    for (place, job) in jobs {
+        let code = match Box::pin(update_one(place, job, args, &programs)).await {
+            Ok(code) => code,
             Err(failure) => {
                 error::report(&failure);
                 error::code_of(&failure)
@@ -74,6 +72,36 @@ async fn update(of: &Path, args: &args::Schedule) -> Result<u8, ControllerError>
         worst = worst.max(code);
     }
     Ok(worst)
+}
+
+async fn update_one(
+    place: UpdatePlace,
+    job: ScheduleOptions,
+    args: &args::Schedule,
+    programs: &[PathBuf],
+) -> Result<u8, ControllerError> {
+    match place {
+        UpdatePlace::Host(host) => {
+            Ok(install(&ScheduleOptions { store_secrets: args.store_secrets, ..job }, &host, programs).await?.0)
+        }
+        UpdatePlace::Cluster => {
+            let (setup, record) = schedule::prepare_cronjob_update(&job, args.kubernetes.as_deref(), &frontend::plain()).await?;
+            let code = run_installation(setup).await?;
+            if code == exit_code::SUCCESS {
+                record.remember();
+                print("updated the CronJob, except for its Secret; `runbook status --refresh` confirms that");
+            }
+            Ok(code)
+        }
+        UpdatePlace::Here { folder, is_active } => {
+            let units = schedule::write_units(&job, folder, &frontend::plain(), &|_| {}).await?;
+            if is_active {
+                units.start()?;
+            }
+            print(&format!("updated {} on this computer", units.name));
+            Ok(exit_code::SUCCESS)
+        }
+    }
 }
 
 /// Writes the units of a job on this computer. Returns true if secrets were stored for it.

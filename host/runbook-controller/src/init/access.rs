@@ -30,7 +30,7 @@ pub(super) async fn prepare_logins(scheme: Scheme, frontend: &Frontend) -> Resul
         ControllerError::usage(format!("there is no {restore} here"))
             .hint(format!("`runbook new --from {}` writes it", restore.trim_end_matches(".toml")))
     })?;
-    session::prepare_for_logins(file, frontend).await
+    session::prepare_logins(file, &[], frontend).await
 }
 
 /// Prepares the run that sets up these logins, for SFTP alone. Returns `None` if none is needed, or if the user has to

@@ -11,10 +11,11 @@ use super::pod_files::{self, ConfigMapFiles};
 use super::{ScheduleOptions, clusters, command, env_inputs, refuse_questions};
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
+use crate::job_originals::JobOriginals;
 use crate::load::LoadedRunbook;
 use crate::notify;
 use crate::runbook_files::{self, RunbookFiles};
-use crate::status_store::{JobPlace, RESULT_VARIABLE};
+use crate::status_store::{JobPlace, RESULT_VARIABLE, StoredJob};
 
 /// The longest name of a CronJob in bytes. Kubernetes needs the rest for the names of its jobs.
 const MAX_NAME: usize = 52;
@@ -38,7 +39,22 @@ pub fn cronjob_manifest(
     frontend: &Frontend,
 ) -> Result<String, ControllerError> {
     let (loaded, needed) = runbook_files::collect(&options.file, frontend)?;
-    check_for_pod(&loaded, &needed, options, frontend)?;
+    let (objects, record) = objects(&loaded, &needed, options, image, frontend)?;
+    let texts: Result<Vec<String>, _> = objects.iter().map(serde_yaml_ng::to_string::<Value>).collect();
+    let head = head(&loaded, &record.name, frontend);
+    record.remember();
+    Ok(head + &texts.map_err(ControllerError::internal)?.join("---\n"))
+}
+
+/// Returns the ServiceAccount, the ConfigMap, the PVC and the CronJob, with the record for `status`.
+pub(super) fn objects(
+    loaded: &LoadedRunbook,
+    needed: &RunbookFiles,
+    options: &ScheduleOptions,
+    image: &str,
+    frontend: &Frontend,
+) -> Result<([Value; 4], StoredJob), ControllerError> {
+    check_for_pod(loaded, needed, options, frontend)?;
 
     let mut files = ConfigMapFiles::new(frontend);
     for path in &needed.files {
@@ -52,7 +68,7 @@ pub fn cronjob_manifest(
         json!({ "name": "RUNBOOK_SECRETS", "value": format!("{HOME}/.ssh/secrets.json") }),
         json!({ "name": RESULT_VARIABLE, "value": "/dev/termination-log" }),
     ];
-    for (name, below) in files.add_packs(&loaded)? {
+    for (name, below) in files.add_packs(loaded)? {
         env.push(json!({ "name": name, "value": format!("{FILES}/{below}") }));
     }
 
@@ -133,7 +149,7 @@ pub fn cronjob_manifest(
     }
 
     files.texts.insert(KUBECONFIG.to_owned(), kubeconfig.into());
-    let objects = [
+    let mut objects = [
         json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata }),
         json!({
             "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata,
@@ -145,9 +161,10 @@ pub fn cronjob_manifest(
         }),
         json!({ "apiVersion": "batch/v1", "kind": "CronJob", "metadata": metadata, "spec": spec }),
     ];
-    let texts: Result<Vec<String>, _> = objects.iter().map(serde_yaml_ng::to_string::<Value>).collect();
-    options.record(name, &loaded.runbook, &needed.base.join(&needed.main), JobPlace::Cluster).remember();
-    Ok(format!("{}{}", head(&loaded, name, frontend), texts.map_err(ControllerError::internal)?.join("---\n")))
+    let originals = JobOriginals::of(needed.files.iter().map(|path| needed.base.join(path)), std::iter::empty());
+    objects[3]["metadata"]["annotations"][JobOriginals::ANNOTATION] = originals.stamp().into();
+    let record = options.record(name, &loaded.runbook, &needed.base.join(&needed.main), JobPlace::Cluster);
+    Ok((objects, StoredJob { originals: Some(originals), ..record }))
 }
 
 /// Refuses options and files that can't work in a pod, and warns of inputs that it won't have.

@@ -2,39 +2,22 @@
 //!
 //! Kubernetes keeps only the last few Jobs, so each fetch adds to the earlier ones.
 
-use std::time::{Duration, Instant};
-
 use jiff::Timestamp;
-use runbook_model::call::{Answer, CallError, KubeRead, ReadOp, ResourceKind, Selector, Target};
+use runbook_model::call::{CallError, Selector};
 use serde_json::Value;
 
 use super::digest::RunDigest;
 use super::export::{JobResults, MAX_RUNS};
 use super::schedules::FetchedJob;
 use super::verdict::DAY;
-use crate::reader::TargetReader;
+use crate::job_originals::JobOriginals;
+use crate::reader::{TargetReader, selector};
 use crate::schedule::ScheduleTime;
 use crate::session::Session;
 use crate::status_store::Contact;
 
-/// The time limit for one list.
-const TIMEOUT: Duration = Duration::from_secs(30);
-
 /// The most bytes of a termination message that are read.
 const MAX_MESSAGE: usize = 16 << 10;
-
-fn selector(group: &str, kind: &str, namespace: Option<&str>) -> Selector {
-    let kind = ResourceKind { group: group.to_owned(), version: "v1".to_owned(), kind: kind.to_owned() };
-    Selector { kind, namespace: namespace.map(str::to_owned), labels: None, fields: None }
-}
-
-async fn list(reader: &TargetReader, cluster: &str, selector: Selector) -> Result<Vec<Value>, CallError> {
-    let read = ReadOp::Kube(KubeRead::List { selector });
-    match reader.read(&Target::Cluster(cluster.to_owned()), &read, Instant::now() + TIMEOUT).await? {
-        Answer::Objects(objects) => Ok(objects),
-        _ => Err(CallError::Failed(format!("{cluster} gave an answer of another kind"))),
-    }
-}
 
 fn time(value: &Value) -> Option<u64> {
     u64::try_from(value.as_str()?.parse::<Timestamp>().ok()?.as_millisecond()).ok()
@@ -54,18 +37,17 @@ pub(super) async fn fetch(
 ) -> Result<(), String> {
     let mut failure = session.inventory.clusters.is_empty().then(|| "its runbook names no cluster".to_owned());
     for cluster in session.inventory.clusters.keys() {
-        let named = Selector { fields: Some(format!("metadata.name={name}")), ..selector("batch", "CronJob", None) };
         let target = format!("cluster {cluster}");
-        match list(reader, cluster, named).await.as_deref() {
+        match reader.cronjobs(cluster, name).await.as_deref() {
             Ok([]) => {}
             Ok([cronjob]) => {
                 into.contact = Some(Contact { target, error: None });
                 ScheduleTime::parse(cronjob["spec"]["schedule"].as_str().unwrap_or_default())
                     .map_err(|why| format!("its schedule isn't understood: {why}"))?;
                 let namespace = cronjob["metadata"]["namespace"].as_str();
-                let jobs = list(reader, cluster, selector("batch", "Job", namespace)).await;
+                let jobs = reader.list(cluster, selector("batch", "Job", namespace)).await;
                 let pods = Selector { labels: Some("job-name".to_owned()), ..selector("", "Pod", namespace) };
-                let pods = list(reader, cluster, pods).await.map_err(|error| error.to_string())?;
+                let pods = reader.list(cluster, pods).await.map_err(|error| error.to_string())?;
                 learn(cronjob, &jobs.map_err(|error| error.to_string())?, &pods, into);
                 return Ok(());
             }
@@ -92,7 +74,7 @@ fn learn(cronjob: &Value, jobs: &[Value], pods: &[Value], into: &mut FetchedJob)
             let message = pod["status"]["containerStatuses"][0]["state"]["terminated"]["message"].as_str()?;
             serde_json::from_str::<JobResults>(Some(message).filter(|it| it.len() <= MAX_MESSAGE)?).ok()
         });
-        let mut left = messages.into_iter().next().unwrap_or_default();
+        let mut left = messages.max_by_key(|it| it.runs.last().map(|run| run.started)).unwrap_or_default();
         into.results.drift = into.results.drift.take().into_iter().chain(left.drift).max_by_key(|drift| drift.at);
         runs.push(run_of(job, left.runs.pop()));
     }
@@ -120,6 +102,7 @@ fn learn(cronjob: &Value, jobs: &[Value], pods: &[Value], into: &mut FetchedJob)
     into.results.runs.retain(|run| !run.is_live || exists(run));
     into.results.zone = spec["timeZone"].as_str().map(str::to_owned);
     into.cron = spec["schedule"].as_str().map(|times| (times.to_owned(), created));
+    into.stamp = cronjob["metadata"]["annotations"][JobOriginals::ANNOTATION].as_str().map(str::to_owned);
     into.stopped = (spec["suspend"] == true).then(|| "it is suspended".to_owned());
     into.at = Some(into.tried_at);
 }
@@ -128,7 +111,8 @@ fn learn(cronjob: &Value, jobs: &[Value], pods: &[Value], into: &mut FetchedJob)
 fn run_of(job: &Value, left: Option<RunDigest>) -> RunDigest {
     let status = &job["status"];
     let mut conditions = status["conditions"].as_array().into_iter().flatten();
-    let has_failed = conditions.any(|it| it["type"] == "Failed" && it["status"] == "True") || status["failed"] == 1;
+    let has_failed = conditions.any(|it| it["type"] == "Failed" && it["status"] == "True")
+        || status["failed"].as_u64().unwrap_or_default() > job["spec"]["backoffLimit"].as_u64().unwrap_or_default();
     let succeeded = status["succeeded"].as_u64().is_some_and(|pods| pods > 0);
     let started = time(&job["metadata"]["creationTimestamp"]).unwrap_or_default();
     let bare = RunDigest {

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use futures::future::join_all;
-use runbook_language::plan::InputType;
 use runbook_model::call::CallError;
 use runbook_report::status::one_line;
 
@@ -15,10 +14,8 @@ use super::{cronjobs, outline, repositories};
 use crate::clock;
 use crate::error::{ControllerError, ErrorKind};
 use crate::frontend::Frontend;
-use crate::inputs::{self, InputValues};
-use crate::load::{self, FileCheck};
 use crate::reader::TargetReader;
-use crate::session::{self, Session, StepSelection};
+use crate::session::{self, Session};
 use crate::status_store::{self, Contact, JobPlace, StoredJob};
 
 /// The most bytes of results that are taken from a host.
@@ -48,7 +45,7 @@ async fn fetch_jobs(folder: &Path, frontend: &Frontend) -> Result<BTreeMap<PathB
     let mut prepared = Vec::new();
     for job in jobs {
         let Some(fetched) = job.fetched else { continue };
-        match prepare(&job.stored, frontend).await {
+        match session::prepare_logins(&job.stored.file, &job.stored.vars, frontend).await {
             Err(error) if error.kind == ErrorKind::Cancelled => return Err(error),
             session => prepared.push((job.stored, fetched, session)),
         }
@@ -68,18 +65,6 @@ async fn fetch_jobs(folder: &Path, frontend: &Frontend) -> Result<BTreeMap<PathB
         Ok(result.ok().map(|session| (job.file, session)))
     });
     join_all(fetches).await.into_iter().filter_map(Result::transpose).collect()
-}
-
-/// Prepares a session that only has the secrets of logins.
-async fn prepare(job: &StoredJob, frontend: &Frontend) -> Result<Session, ControllerError> {
-    let (mut loaded, mut given) =
-        (load::load(&job.file, FileCheck::Skip, frontend)?, job.vars.iter().cloned().collect());
-    loaded.runbook.use_repositories(&mut given);
-    let logins = load::secrets_of_logins(&loaded.runbook)?;
-    let secrets = loaded.runbook.inputs.iter().filter(|it| it.kind == InputType::Secret && !logins.contains(&it.name));
-    let secrets = secrets.map(|input| (input.name.clone(), inputs::placeholder(&input.name))).collect();
-    let values = InputValues { given, secrets };
-    session::prepare_loaded(loaded, &values, StepSelection::default(), &job.file, frontend).await
 }
 
 async fn fetch(job: &StoredJob, session: &Session, into: &mut FetchedJob, frontend: &Frontend) -> Result<(), String> {

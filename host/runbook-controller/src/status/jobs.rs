@@ -61,12 +61,18 @@ pub(super) fn judge(evidence: &Evidence, nights: &[Vec<NightSeries<'_>>], verdic
     all
 }
 
-/// Reports a job on another host that doesn't run what this computer has.
+/// Reports a job elsewhere that doesn't run what this computer has.
 fn judge_copy(job: &ScheduledJob, verdict: &mut Verdict) {
-    let is_installed = matches!(job.stored.place, JobPlace::Host { .. })
-        && job.fetched.as_ref().is_some_and(|it| it.stopped.is_none());
-    let earlier = || Some("a copy that an earlier version has installed".to_owned());
-    if is_installed && let Some(what) = job.stored.originals.as_ref().map_or_else(earlier, |it| it.difference()) {
+    let is_cronjob = job.stored.place == JobPlace::Cluster;
+    let Some(fetched) = job.fetched.as_ref().filter(|it| it.stopped.is_none() && (!is_cronjob || it.at.is_some())) else {
+        return;
+    };
+    let difference = match &job.stored.originals {
+        None => Some("a copy that an earlier version has installed".to_owned()),
+        Some(it) if is_cronjob && fetched.stamp != Some(it.stamp()) => Some("older files, as of the last refresh".to_owned()),
+        Some(it) => it.difference(),
+    };
+    if let Some(what) = difference {
         let text = format!("The job {} {} runs with {what}.", job.stored.name, job.place());
         verdict.add(Urgency::OutdatedJob, text, Some(verdict.folder_command("schedule", "--update")));
     }

@@ -28,7 +28,7 @@ pub(crate) struct OpenedRepository {
     /// The runbook that checks it, if there is one.
     pub(super) checked_by: Option<String>,
     pub(super) is_copy: bool,
-    /// True for a second copy as a saved host reads it. That is only shown if it fails.
+    /// True for a second copy as a saved host reads it. That isn't shown if it opens.
     pub(super) is_shared_copy: bool,
     /// True if the host that opens it couldn't be reached.
     pub(super) is_host_down: bool,

@@ -139,7 +139,7 @@ pub(super) fn judge(evidence: &Evidence, verdict: &mut Verdict) -> Vec<Repositor
         RepositoryStatus { name, facts }
     };
     let (shared, own): (Vec<_>, Vec<_>) = evidence.repositories.iter().partition(|it| it.is_shared_copy);
-    own.into_iter().chain(shared.into_iter().filter(|it| it.error.is_some())).map(judge).collect()
+    own.into_iter().chain(shared.into_iter().filter(|it| it.health.is_none())).map(judge).collect()
 }
 
 /// Says what is wrong with a repository that has an error, and which command may help.

@@ -33,6 +33,8 @@ pub(super) struct FetchedJob {
     pub(super) stopped: Option<String>,
     /// The times and the creation of a CronJob, as its cluster has them.
     pub(super) cron: Option<(String, u64)>,
+    /// The stamp of that CronJob's originals.
+    pub(super) stamp: Option<String>,
 }
 
 pub(super) struct ScheduledJob {

@@ -10,7 +10,7 @@ use super::work::Work;
 use super::workloads::BINDER;
 use crate::repository;
 
-const SCRIPT: &str = include_str!("../../scripts/claims-pod.sh");
+pub(super) const SCRIPT: &str = include_str!("../../scripts/claims-pod.sh");
 
 /// The exit code of the script for a volume that isn't empty.
 const HAS_FILES: i32 = 3;

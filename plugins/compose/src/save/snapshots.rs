@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_backup_core::measure::Amount;
 use runbook_backup_core::repository::BackupSummary;
+use runbook_backup_core::snapshots::NEEDS_TAG;
 use runbook_sdk::prelude::*;
 
 use crate::catalog::copies::Copies;
@@ -115,10 +116,11 @@ impl Maker<'_> {
         let paths: Vec<&str> = unsaved(catalog).chain(picture.own_folders.iter().map(String::as_str)).collect();
         let job = Job::new("copy_file").arg("{saved-catalog}").arg(format!("{folder}/catalog.json"));
         let job = job.then("copy_file").arg("{saved-manifest}").arg(format!("{folder}/manifest"));
-        let job = job.and(self.back_up(name, &TAGS, &paths, picture)).then("remember_backup").arg("{saved-catalog}");
-        let job = job.then("look_file_count").args(&picture.own_folders);
         let mut stored = catalog.clone();
         stored.suspect = stored.exchange(good);
+        let needs = BTreeSet::from_iter(stored.stored_mut().map(|it| format!("--tag={NEEDS_TAG}{:.8}", it.snapshot)));
+        let job = job.and(self.back_up(name, &TAGS, &paths, picture)).args(needs);
+        let job = job.then("remember_backup").arg("{saved-catalog}").then("look_file_count").args(&picture.own_folders);
 
         let bytes = catalog.places.iter().filter(|it| it.stored.snapshot.is_empty()).map(|it| it.stored.bytes).sum();
         let stacks = catalog.stacks.iter().filter(|stack| stack.as_of.is_none()).map(|stack| &stack.name);
