@@ -157,10 +157,10 @@ look_repository_room() {
   awk '/Avail/ { at = /Mounted/ ? 4 : 3; getline; if ($(at - 2) > 0) printf "%.0f\n", 1024 * $at }' "$scratch"
 }
 
-# Prints the newest indexes and snapshots of an SFTP repository, as far as they are empty.
+# Prints the empty indexes and snapshots of an SFTP repository.
 look_unflushed_files() {
-  on_storage "$(printf 'ls -lnt %s\n' index snapshots)" > "$scratch"
-  awk '/^sftp>/ { is_newest = 1; next } $5 > 0 { is_newest = 0 } is_newest && $NF ~ /^[a-z]*\/[0-9a-f]*$/ { print $NF }' "$scratch"
+  on_storage "$(printf 'ls -ln %s\n' index snapshots)" > "$scratch"
+  awk '/^-/ && $5 == "0" && $NF ~ /^[a-z]*\/[0-9a-f]*$/ { print $NF }' "$scratch"
 }
 
 # The index is rebuilt first, since only these files show that it's needed. That drops the empty indexes.

@@ -103,18 +103,22 @@ impl<'a> Repository<'a> {
         }
     }
 
-    /// Removes the empty files that a power cut of an SFTP server leaves, since restic doesn't flush there. A host still
-    /// has them in its cache, so its next backup would rely on data that never arrived.
-    pub fn clean_up_after_power_cut(&self) -> Result<()> {
+    /// True if it has the empty files that a power cut of an SFTP server leaves, since restic doesn't flush there. If the
+    /// server doesn't list them, the nightly check still finds them.
+    fn has_unflushed_files(&self) -> Result<bool> {
         if !self.key.repository.to_string().starts_with("sftp:") {
-            return Ok(());
+            return Ok(false);
         }
-        // If the server can't be asked, the backup itself says why.
         let looked = self.site.look_at([Job::new("look_unflushed_files")]).if_known()?;
-        if looked.is_none_or(|[ended]| ended.lines.is_empty()) {
+        Ok(looked.is_some_and(|[ended]| !ended.lines.is_empty()))
+    }
+
+    /// Removes such files. A host still has them in its cache, so its next backup would rely on data that never arrived.
+    pub fn clean_up_after_power_cut(&self) -> Result<()> {
+        if !self.has_unflushed_files()? {
             return Ok(());
         }
-        warn!("the newest files of the repository are empty, as after a power cut of its server. They are removed");
+        warn!("the repository has empty files, as after a power cut of its server. They are removed");
         let jobs = [Job::new("remove_unflushed_files")];
         let batch = self.site.long_change("remove empty files from the repository", self.site.kit, &jobs)?;
         batch.with(|change| change.repeats().alters([self.facet()])).run_all().map(drop)
@@ -206,6 +210,7 @@ impl<'a> Repository<'a> {
 
     /// Issues the receipt of a good night. `made` is its time.
     pub fn receipt(&self, id: &str, made: &str) -> Result<()> {
+        ensure!(!self.has_unflushed_files()?, "the repository's server has lost files meanwhile: repeat the backup");
         self.evidence(id)?.prove("backup", &self.key.name, made, "by the time of the snapshot")
     }
 

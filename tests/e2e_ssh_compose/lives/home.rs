@@ -34,7 +34,7 @@ touch /etc/clock
 const RESTIC: &str = r#"#!/bin/sh
 echo >> /run/starts
 while [ "$1" = forget ] && [ -e /run/cut ]; do sleep 1; done
-[ "$1" != backup ] || { shift; set -- backup --time "$(date -f /etc/clock '+%F %T')" "$@"; }
+case $* in *--time=2001*) ;; backup*) set -- "$@" --time "$(date -f /etc/clock '+%F %T')" ;; esac
 "#;
 
 pub(crate) struct Home {

@@ -155,6 +155,11 @@ async fn set_up_backup(scheme: Scheme, programs: &[PathBuf], verbose: bool) -> R
         exit_code::SUCCESS => {}
         code => return stop(code, "there is no complete backup yet"),
     }
+    // In a folder that has had a test restore, the next one is of the second copy.
+    let upkeep = check_and_copy(scheme, verbose).await?;
+    if upkeep == exit_code::CANCELLED {
+        return stop(upkeep, "saved once, but not scheduled");
+    }
     let mut proof = exit_code::SUCCESS;
     if let Some(file) = scheme.prove() {
         heading("A test restore, in a sandbox");
@@ -162,10 +167,6 @@ async fn set_up_backup(scheme: Scheme, programs: &[PathBuf], verbose: bool) -> R
     }
     if proof == exit_code::CANCELLED {
         return stop(proof, "saved once, but neither proven nor scheduled");
-    }
-    let upkeep = check_and_copy(scheme, verbose).await?;
-    if upkeep == exit_code::CANCELLED {
-        return stop(upkeep, "saved once, but not scheduled");
     }
 
     // A backup that isn't proven is still better than none.
