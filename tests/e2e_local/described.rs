@@ -277,6 +277,11 @@ const MAY_NAME: &[(&str, &[&str])] = &[
     ("runbook-controller/src/inspect/render.rs", &["foreign/inspect", "foreign"]),
     // The runbook with which `status --refresh` opens a repository.
     ("runbook-controller/src/status/open.rs", &["repository/look"]),
+    // Those with which `restore` and `recover` read one, and with which a CronJob is updated.
+    ("runbook-controller/src/backups.rs", &["repository/nights"]),
+    ("runbook-controller/src/init/home.rs", &["repository/keep-home"]),
+    ("runbook-controller/src/init/recover/folder.rs", &["repository/home", "core/package"]),
+    ("runbook-controller/src/schedule/update.rs", &["core/kube-apply"]),
     // A file system and its program, which have the same name as a plugin.
     ("runbook-machine/src/shell/mounts.rs", &["zfs"]),
     // A key of borgmatic that has the same name as a plugin.

@@ -177,8 +177,10 @@ impl Life {
 
     /// Empties the pack with the top folder of each night. The host's cache still has them.
     fn damage_packs(&self) {
-        let trees = self.home.restic(FIRST, r#"snapshots --json --tag compose | grep -o '"tree":"[0-9a-f]*' | cut -c 9-"#);
-        let packs = format!("find --tree --show-pack-id {} | sed -n 's/^Object belongs to pack //p'", trees.replace('\n', " "));
+        let trees =
+            self.home.restic(FIRST, r#"snapshots --json --tag compose | grep -o '"tree":"[0-9a-f]*' | cut -c 9-"#);
+        let packs =
+            format!("find --tree --show-pack-id {} | sed -n 's/^Object belongs to pack //p'", trees.replace('\n', " "));
         for pack in self.home.restic(FIRST, &packs).lines() {
             sh(self.home.vault(), &format!("shred --exact -n 0 -z {FIRST}/data/*/{pack}"));
         }
@@ -206,7 +208,9 @@ impl Life {
     fn break_in(&mut self) {
         for (user, host, folder) in [(LOGIN_FREE, self.home.vault(), FIRST), ("runbook-copy", self.home.pi(), COPY)] {
             let (login, all) = (format!("{user}@{}", host.address()), "'*/*/*' '*/*' '*'");
-            self.home.sh(&format!("printf -- '-rm {folder}/%s\\n' {all} | sftp -b - {login}; ssh -n {login} sudo rm -r {folder} || :"));
+            self.home.sh(&format!(
+                "printf -- '-rm {folder}/%s\\n' {all} | sftp -b - {login}; ssh -n {login} sudo rm -r {folder} || :"
+            ));
         }
         self.day(&APPS, "");
         [SAVE, PULL].into_iter().for_each(|name| drop(self.home.job(name, false)));
@@ -260,7 +264,9 @@ impl Life {
 
 #[expect(clippy::print_stderr, reason = "a failure shows the events that led to it")]
 fn live(seed: u64, nights: usize) {
-    use Event::{BreakIn, DamagedPack, Edit, FullDisk, Loss, NewHost, Ordinary, Overlap, PowerCut, UnmountedDisk, WrongClock};
+    use Event::{
+        BreakIn, DamagedPack, Edit, FullDisk, Loss, NewHost, Ordinary, Overlap, PowerCut, UnmountedDisk, WrongClock,
+    };
 
     let (began, home) = (Instant::now(), Home::new(3, "keep = '2 daily'\ncopy_keep = '3 daily'\nimages = 'none'"));
     let mut life = Life { home, rng: Rng::new(seed), nights: 0, good: BTreeMap::new(), stopped: None };

@@ -1,10 +1,15 @@
 //! Compose stacks that come back on another machine: real Docker, Compose, restic and databases.
 
 mod applications;
+#[path = "../e2e_ssh/serve/browser.rs"]
+#[allow(dead_code, reason = "its own suite uses the rest")]
+mod browser;
 mod copies;
 mod evening;
 mod foreign;
 mod forms;
+mod from_nothing;
+mod going_back;
 mod house;
 mod lives;
 mod machines;

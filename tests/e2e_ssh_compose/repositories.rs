@@ -111,8 +111,11 @@ fn lost_snapshots_are_noticed_in_each_copy_and_two_histories_need_an_answer() {
     docker.sudo("cd /mnt/backup; cp -a restic empty; cp -a restic copy");
     ["first", "second"].into_iter().for_each(night);
     pull(&[]).ok();
-    for (folder, host, complaint) in [("restic", "nas._moment", "lacks the last backup"), ("restic", "nas._images", "lacks the last backup"), ("copy", "nas", "has lost 2")]
-    {
+    for (folder, host, complaint) in [
+        ("restic", "nas._moment", "lacks the last backup"),
+        ("restic", "nas._images", "lacks the last backup"),
+        ("copy", "nas", "has lost 2"),
+    ] {
         docker.sudo(&format!(
             "RESTIC_PASSWORD={PASSWORD} restic -r /mnt/backup/{folder} forget --host {host} --unsafe-allow-remove-all"
         ));

@@ -156,7 +156,8 @@ fn lives(request: &Request) -> bool {
 }
 
 fn year(_: &Request) -> bool {
-    let test = ["test", "--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_compose", "lives::year"];
+    let test =
+        ["test", "--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_compose", "lives::year"];
     program() && ends_well(cargo(&test).args(["--", "--ignored", "--nocapture"]))
 }
 

@@ -3,6 +3,7 @@
 //! xtask includes this module by its path to generate man pages and completions, so it may only use clap and jiff.
 
 mod authoring;
+mod backups;
 mod history;
 mod pack;
 mod plugin;
@@ -15,6 +16,7 @@ mod sharing;
 use clap::{Parser, Subcommand};
 
 pub(crate) use authoring::*;
+pub(crate) use backups::*;
 pub(crate) use history::*;
 pub(crate) use pack::*;
 pub(crate) use plugin::*;
@@ -31,32 +33,52 @@ pub(crate) use sharing::*;
     version,
     bin_name = "runbook",
     max_term_width = 100,
-    after_help = "Getting started:
-  runbook init                  find your machines, and set up their nightly backup
-  runbook new                   list the recoveries that come with runbook
-  runbook inspect /mnt/backup   recover from a backup of another tool
-  runbook explain core/file     what an action does, with an example to paste
-  runbook validate dr.toml      find every mistake in the file
-  runbook plan dr.toml          show what would change; nothing is touched
-  runbook exec dr.toml          run it; a second run finds nothing to do
+    help_template = "{about}\n\n{usage-heading} {usage}{after-help}",
+    after_help = "Every day:
+  status      show whether you could recover today
+  backup      save now, such as before an update
+  snapshots   list the nights, or the versions of a file
+  restore     bring back a file, a database, a stack or a PVC
+  serve       the same in a browser
 
-Before you need it:
-  runbook status                show whether you could recover today
-  runbook ready dr.toml         check everything the recovery needs: logins, keys, backups
-  runbook rehearse dr.toml      practise on throw-away machines
-  runbook drift dr.toml         show what no longer matches the runbook
+After a disaster:
+  recover     bring machines back, from only a repository and its password
+  inspect     recover from a backup of another tool
+  plan        show what a runbook would change: runbook plan dr.toml
+  exec, run   run it; a second run finds nothing to do
 
 When a run has stopped halfway:
-  runbook next                  where it stopped, and which command continues it
-  runbook resume                continue there
-  runbook undo                  undo what the run did
+  next        show where, and which command continues it
+  resume      continue there
+  undo        undo what it did
+  done        say that you did a step by hand
+  resolve     record the outcome of a change that runbook can't determine
+
+Before you need it:
+  init        find your machines, and set up their nightly backup
+  new         copy a recovery that comes with runbook
+  update      update such a copy
+  schedule    run a runbook every night
+  ready       check everything that a recovery needs
+  rehearse    practise on throw-away machines
+  drift       show what no longer matches a runbook
+  print       write a recovery for paper
+  bundle      copy it to a USB stick
+
+Past runs:
+  runs, show, report, replay
+
+Writing runbooks and plugins:
+  validate, explain, schema, plugin, pack, grant
+
+`runbook COMMAND --help` explains each, and `runbook --version` names this one.
 
 Exit codes:
   0 success                          5 stuck: a person is needed
   1 a step failed                    6 cancelled
   2 usage                            7 internal error
-  3 runbook or input invalid        10 differences (drift, plan --detailed-exitcode, replay),
-                                       or something is missing (ready, status)
+  3 runbook or input invalid        10 differences (drift, replay, plan), or
+                                       something is missing (ready, status)
   4 plugin or grant refused; nothing ran"
 )]
 pub(crate) struct Args {
@@ -79,6 +101,35 @@ pub(crate) enum Command {
   runbook init --backups                        go on with the backup
   runbook init --access                         let a new machine reach the backup")]
     Init(Init),
+    /// Save now, without removing old backups
+    #[command(after_help = "Examples:
+  runbook backup           everything
+  runbook backup immich    the host of this stack, before an update")]
+    Backup(SaveNow),
+    /// List the nights, the versions of a file, or the contents of a night
+    #[command(after_help = "Examples:
+  runbook snapshots
+  runbook snapshots /srv/wiki/pages/home.md
+  runbook snapshots /srv/wiki yesterday
+  runbook snapshots --night tuesday")]
+    Snapshots(ListNights),
+    /// Bring back a file, a folder, a database, a stack or a PVC
+    ///
+    /// Shows the plan, and asks. What is replaced is kept, and `runbook undo` returns to it.
+    #[command(after_help = "Examples:
+  runbook restore /srv/wiki/pages/home.md    from the last night that has it
+  runbook restore immich yesterday           with its images and databases
+  runbook restore wiki_data/uploads tuesday --beside")]
+    Restore(RestoreItem),
+    /// Bring lost machines back, from only a repository and its password
+    ///
+    /// Shows the home, asks which machines are lost and where the new ones are, recovers them, and starts the nightly
+    /// jobs again.
+    #[command(after_help = "Examples:
+  runbook recover                     in the folder with your hosts.toml
+  runbook recover sftp:ann@192.168.1.20:restic --signer SHA256:...
+  runbook recover /srv/runbook-copy/main --via ann@192.168.1.30")]
+    Recover(RecoverHome),
     /// Look into a backup of another tool, and write the runbook that restores it
     ///
     /// Reads restic, borg, tarballs and the backups of Home Assistant. Lists their series, the stacks, volumes and
@@ -102,6 +153,7 @@ pub(crate) enum Command {
   runbook exec dr.toml --var primary_ip=192.168.1.12 --only registry,home_apps
   runbook exec dr.toml --from storage --approve storage
   runbook exec dr.toml --yes --json | jq .event.kind")]
+    #[command(alias = "run")]
     Exec(Exec),
     /// Show what a run would change, without changing anything
     ///
@@ -285,6 +337,18 @@ fn name_and_value(text: &str) -> Result<(String, String), String> {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn the_help_lists_each_command() {
+        let mut program = <super::Args as clap::CommandFactory>::command();
+        let help = program.render_help().to_string();
+        let names =
+            help.lines().filter_map(|it| it.strip_prefix("  ")?.split("  ").next()).flat_map(|it| it.split(", "));
+        let names = Vec::from_iter(names.chain(["help"]));
+        for command in program.get_subcommands().filter(|it| !it.is_hide_set()) {
+            assert!(names.contains(&command.get_name()), "{}", command.get_name());
+        }
+    }
+
     use clap::{CommandFactory as _, Parser as _};
 
     #[test]

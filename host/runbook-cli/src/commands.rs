@@ -1,5 +1,6 @@
 //! One module for each command.
 
+mod backups;
 mod bundle;
 mod description;
 mod done;
@@ -16,6 +17,7 @@ mod plan;
 mod plugin;
 mod print;
 mod ready;
+mod recover;
 mod rehearse;
 mod replay;
 mod report;
@@ -49,6 +51,10 @@ pub(crate) async fn run(args: Args) -> Result<u8, ControllerError> {
         Command::Resolve(args) => resolve::run(args).await,
         Command::Validate(args) => validate::run(&args),
         Command::Init(args) => init::run(args).await,
+        Command::Backup(args) => Box::pin(backups::save(args)).await,
+        Command::Snapshots(args) => Box::pin(backups::list(args)).await,
+        Command::Restore(args) => Box::pin(backups::restore(args)).await,
+        Command::Recover(args) => Box::pin(recover::run(args)).await,
         Command::Inspect(args) => inspect::run(args).await,
         Command::New(args) => new::run(&args),
         Command::Update(args) => update::run(&args),

@@ -52,6 +52,7 @@ pub async fn sheet(
     steps::walk(&runbook, &mut |step: &Step| {
         actions.extend(session.catalog.action_of(&step.uses).map(|action| (step.uses.to_string(), action.clone())));
     });
+    let recover = crate::init::home::recover_commands(&session);
     let records = launch::plan_offline(session, frontend).await?.records;
 
     let (mut described, mut not_described) = (BTreeMap::new(), Ok(String::new()));
@@ -89,7 +90,8 @@ pub async fn sheet(
         described,
         not_described,
     };
-    let sheet = Sheet::new(&runbook, &source);
+    let mut sheet = Sheet::new(&runbook, &source);
+    sheet.recover = recover;
 
     for reason in sheet.unread.iter().filter(|_| !offline) {
         frontend.hint(&format!("the backup wasn't read, so the sheet has general instructions for {reason}"));

@@ -25,6 +25,7 @@
 mod access;
 mod backends;
 mod backup_place;
+pub mod backups;
 pub mod bundle;
 pub mod catalog;
 pub mod clock;

@@ -99,6 +99,9 @@ impl TargetLocks {
             write(&path, &lock).map_err(failed)?;
             held.push(path);
         }
+        // After a power cut, these files lead to the unfinished run. They are flushed while it logs in.
+        let written = held.clone();
+        std::thread::spawn(move || written.iter().try_for_each(|path| File::open(path)?.sync_all()));
         Ok(Self { folder, run: run.to_owned(), held })
     }
 

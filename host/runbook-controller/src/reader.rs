@@ -5,7 +5,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use runbook_model::call::{KubeRead, ResourceKind, Selector, Answer, CallError, Command, Output, ReadOp, Response, SshRead, Target};
+use runbook_model::call::{
+    Answer, CallError, Command, KubeRead, Output, ReadOp, ResourceKind, Response, Selector, SshRead, Target,
+};
 use runbook_model::redact::Redactor;
 use runbook_traits::backend::{Backend as _, CallContext, NoProgress, NoRuns, Secrets};
 use tokio_util::sync::CancellationToken;
@@ -97,7 +99,11 @@ impl TargetReader {
 
     /// Lists the CronJobs of this name in all namespaces.
     pub(crate) async fn cronjobs(&self, cluster: &str, name: &str) -> Result<Vec<serde_json::Value>, CallError> {
-        self.list(cluster, Selector { fields: Some(format!("metadata.name={name}")), ..selector("batch", "CronJob", None) }).await
+        self.list(
+            cluster,
+            Selector { fields: Some(format!("metadata.name={name}")), ..selector("batch", "CronJob", None) },
+        )
+        .await
     }
 
     /// Closes the connections, and abandons those that don't close in time.

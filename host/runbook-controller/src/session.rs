@@ -13,7 +13,7 @@ use std::sync::Arc;
 use runbook_engine::run::SessionHeader;
 use runbook_engine::scope::Inputs;
 use runbook_language::expr::{ExprError, Scope};
-use runbook_language::plan::{InputType, Runbook, Step, Uses};
+use runbook_language::plan::{InputType, On, Runbook, Step, Uses};
 use runbook_model::event::PluginPin;
 use runbook_model::redact::MIN_SECRET_CHARS;
 use runbook_traits::backend::Secrets;
@@ -71,9 +71,12 @@ pub async fn prepare(request: &SessionRequest, frontend: &Frontend) -> Result<Se
 }
 
 /// Prepares a session that only has the secrets of logins.
-pub(crate) async fn prepare_logins(file: &Path, vars: &[(String, String)], frontend: &Frontend) -> Result<Session, ControllerError> {
-    let (mut loaded, mut given) =
-        (load::load(file, FileCheck::Skip, frontend)?, vars.iter().cloned().collect());
+pub(crate) async fn prepare_logins(
+    file: &Path,
+    vars: &[(String, String)],
+    frontend: &Frontend,
+) -> Result<Session, ControllerError> {
+    let (mut loaded, mut given) = (load::load(file, FileCheck::Skip, frontend)?, vars.iter().cloned().collect());
     loaded.runbook.use_repositories(&mut given);
     let logins = load::secrets_of_logins(&loaded.runbook)?;
     let secrets = loaded.runbook.inputs.iter().filter(|it| it.kind == InputType::Secret && !logins.contains(&it.name));
@@ -210,6 +213,15 @@ impl Session {
     /// Copies the session, so that it can be planned first and run afterwards.
     pub fn copy(&self) -> Self {
         Self { from: self.from.clone(), ..self.restricted_to(self.only.clone()) }
+    }
+
+    /// Lets all steps run on this host alone, if each of them has it among its hosts.
+    pub fn only_on(mut self, host: &str) -> Self {
+        let has_it = |step: &Step| matches!(&step.on[..], [role] if role.on.candidates().iter().any(|it| it == host));
+        if self.runbook.steps.iter().all(has_it) {
+            self.runbook.steps.iter_mut().for_each(|step| step.on[0].on = On::Static(vec![host.to_owned()]));
+        }
+        self
     }
 
     /// Copies the session, with only these steps selected.

@@ -31,10 +31,11 @@ use nights::Calendar;
 use verdict::{Urgency, Verdict};
 
 pub use export::{export, leave_result};
-pub use fetch::refresh;
+pub use fetch::{job_log, refresh};
 pub use open::export_repositories;
-pub(crate) use open::{OpenedRepository, open};
+pub(crate) use open::{OpenedRepository, open, saves, uses};
 pub use outline::runbooks_in;
+pub(crate) use repositories::usual_inputs;
 
 /// Gathers the status from stored results. It contacts nothing, and doesn't change the current folder.
 pub fn gather(folder: &Path) -> Result<Status, ControllerError> {

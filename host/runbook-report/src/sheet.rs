@@ -42,6 +42,8 @@ const BLANK: &str = "........................................";
 pub struct Sheet {
     name: String,
     description: Option<String>,
+    /// The command that recovers the whole home, for each of its repositories.
+    pub recover: Vec<String>,
     file: String,
     digest: String,
     made: String,
@@ -140,6 +142,7 @@ impl Sheet {
 
         Self {
             name: runbook.name.clone(),
+            recover: Vec::new(),
             description: runbook.description.as_ref().map(|text| text.trim_end_matches('.').to_owned()),
             file: runbook.file.clone(),
             digest: runbook.sha256.chars().take(12).collect(),

@@ -133,10 +133,13 @@ pub(crate) fn regions(site: &Site, subject: &Subject) -> Result<Regions, Control
 fn status_regions(site: &Site) -> Result<Regions, ControllerError> {
     let open = site.tasks()?.into_iter().filter(|task| task.is_live);
     let open = open.map(|it| json!({ "id": it.id, "title": it.state.title, "asks": it.state.question.is_some() }));
-    let overview = overview::fragment(&status::gather(&site.folder)?, true).map_err(ControllerError::internal)?;
+    let status = status::gather(&site.folder)?;
+    let remote = status.jobs.iter().filter(|it| it.fetched.is_some() && it.schedule.starts_with("on "));
+    let jobs = Vec::from_iter(remote.map(|it| (encode(&it.name), it.name.splitn(3, '-').last())));
+    let overview = overview::fragment(&status, true).map_err(ControllerError::internal)?;
     // Quotes in values are escaped, so this only finds real links.
     let overview = overview.replace("href=\"/", &format!("href=\"{}/", site.base));
-    let part = |tasks: serde_json::Value| render(site, "open", &json!({ "tasks": tasks }), &[]);
+    let part = |tasks: serde_json::Value| render(site, "open", &json!({ "tasks": tasks, "jobs": jobs }), &[]);
     Ok(vec![part(open.collect())?, overview, part(serde_json::Value::Null)?])
 }
 
@@ -157,7 +160,8 @@ fn describe_run(site: &Site, run: &str, has_live_task: bool) -> Result<serde_jso
         (false, true) => (summary.outcome.as_str(), if summary.is_ok() { "good" } else { "bad" }),
     };
     Ok(json!({
-        "name": run, "path": encode(run), "file": file, "file_path": encode(&file), "steps": steps,
+        "name": run, "path": encode(run), "file": file, "file_path": (!site.has_built(run)).then(|| encode(&file)),
+        "steps": steps,
         "outcome": outcome, "shade": shade, "is_running": is_running,
         "is_stuck": may_go_on && !history.stuck.is_empty(),
         "may_resume": may_go_on && !history.is_complete() && !matches!(history.verb, Some(Verb::Undo | Verb::Redo)),

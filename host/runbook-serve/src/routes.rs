@@ -30,6 +30,8 @@ pub(crate) fn router(site: Arc<Site>) -> Router {
         .route("/", get(|site| page(site, Subject::Status)))
         .route("/live", get(|site| live(site, Subject::Status)))
         .route("/refresh", post(|State(site)| respond(site, |site| start(site, &Job::Refresh))))
+        .route("/nights", post(|State(site)| respond(site, |site| start(site, &Job::Nights))))
+        .route("/log/{job}", post(|State(site), Path(job)| respond(site, |site| start(site, &Job::Log { job }))))
         .route("/runbook/{file}", get(runbook).post(start_runbook))
         .route("/run/{run}", get(|site, Path(run)| page(site, Subject::Run(run))).post(act_on_run))
         .route("/run/{run}/live", get(|site, Path(run)| live(site, Subject::Run(run))))
@@ -130,6 +132,7 @@ async fn act_on_run(State(site): Shared, Path(run): Path<String>, Extension(form
     respond(site, move |site| {
         let file = site.runbook_of(&run)?;
         match action(&form) {
+            "resume" if site.has_built(&run) => start(site, &Job::Resume { run }),
             "resume" => site.runbook(&file).and_then(|_| start(site, &Job::Resume { run })),
             "undo" => start(site, &Job::Undo { run }),
             "cancel" => run::cancel(&run).map(|()| Redirect::to(&format!("{}/run/{}", site.base, pages::encode(&run)))),

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use runbook_controller::error::ControllerError;
-use runbook_controller::{run_folders, status};
+use runbook_controller::{run_folders, setup, status};
 
 use crate::task::Task;
 
@@ -29,8 +29,16 @@ impl Site {
     pub(crate) fn runbook_of(&self, run: &str) -> Result<String, ControllerError> {
         let path = run_folders::exists(run).then(|| run_folders::runbook_path(run)).transpose()?;
         let is_here = |path: &PathBuf| path.parent().map(Path::canonicalize).is_some_and(|it| it.ok() == self.here());
-        let name = path.filter(is_here).and_then(|path| Some(path.file_name()?.to_str()?.to_owned()));
+        let name = path
+            .filter(|it| is_here(it) || self.has_built(run))
+            .and_then(|path| Some(path.file_name()?.to_str()?.to_owned()));
         name.ok_or_else(|| missing("run"))
+    }
+
+    /// True if a command has built a run's runbook from those of the folder, as `restore` does.
+    pub(crate) fn has_built(&self, run: &str) -> bool {
+        run_folders::runbook_path(run)
+            .is_ok_and(|path| setup::folder_for(&self.folder).is_ok_and(|it| path.starts_with(it)))
     }
 
     /// Returns the folder's tasks, the newest first.

@@ -39,6 +39,12 @@ const KEPT_MS: u64 = 24 * 60 * 60 * 1000;
 pub(crate) enum Job {
     /// Fetches the results of jobs on other hosts.
     Refresh,
+    /// Lists the nights, and lets the user restore from one.
+    Nights,
+    /// Fetches the log of a job on another host.
+    Log {
+        job: String,
+    },
     /// Checks whether a runbook could run.
     Ready {
         file: String,
@@ -111,6 +117,10 @@ pub(crate) enum Field {
     /// One of these values, each with its description.
     Choice {
         choices: Vec<(String, String)>,
+    },
+    /// A button for each entry, with its name and a remark. The answer is its number.
+    Menu {
+        entries: Vec<(String, String)>,
     },
     Text,
     Secret,

@@ -2,6 +2,7 @@
 
 mod comparison;
 mod desk;
+mod nights;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -33,6 +34,8 @@ pub async fn work(folder: &Path) -> Result<(), ControllerError> {
     let job: Job = serde_json::from_reader(std::io::stdin()).map_err(ControllerError::usage)?;
     let (title, run) = match &job {
         Job::Refresh => ("Results of jobs on other hosts".to_owned(), None),
+        Job::Nights => ("Backups".to_owned(), None),
+        Job::Log { job } => (format!("Log of {job}"), None),
         Job::Ready { file, .. } => (format!("Readiness of {file}"), None),
         Job::Plan { file, .. } => (format!("Plan of {file}"), None),
         Job::Resume { run } => (format!("Resume {run}"), Some(run.clone())),
@@ -44,9 +47,14 @@ pub async fn work(folder: &Path) -> Result<(), ControllerError> {
         Job::Refresh => desk.until_cancelled(refresh(&frontend)).await,
         Job::Ready { file, vars } => desk.until_cancelled(check(&desk, Path::new(&file), &vars, &frontend)).await,
         Job::Plan { file, vars } => {
-            plan_and_run(&desk, &SessionRequest { file: file.into(), vars, ..SessionRequest::default() }, &frontend)
-                .await
+            let request = SessionRequest { file: file.into(), vars, ..SessionRequest::default() };
+            plan_and_run(&desk, &request.file, async || session::prepare(&request, &frontend).await, &frontend).await
         }
+        Job::Nights => Box::pin(nights::browse(&desk, &frontend)).await,
+        Job::Log { job } => desk.until_cancelled(status::job_log(Path::new("."), &job, &frontend)).await.map(|log| {
+            desk.update(|state| state.notices.push(log));
+            End { is_good: true, text: "The log was fetched.".to_owned(), hints: Vec::new() }
+        }),
         Job::Resume { run } => {
             let options = ResumeOptions { run: Some(run), asks_about_edits: true, ..ResumeOptions::default() };
             run::resume(options, &frontend).await.map(end_of)
@@ -80,11 +88,16 @@ async fn check(desk: &Desk, file: &Path, vars: &[(String, String)], to: &Fronten
 }
 
 /// Shows a plan, and runs the very session that was planned, unless it would do something else by now.
-async fn plan_and_run(desk: &Arc<Desk>, request: &SessionRequest, to: &Frontend) -> Result<End, ControllerError> {
+async fn plan_and_run(
+    desk: &Arc<Desk>,
+    file: &Path,
+    prepare: impl AsyncFn() -> Result<Session, ControllerError>,
+    to: &Frontend,
+) -> Result<End, ControllerError> {
     let mut details = Vec::new();
     loop {
-        let stamps = FileStamps::of(&request.file, to)?;
-        let session = desk.until_cancelled(session::prepare(request, to)).await?;
+        let stamps = FileStamps::of(file, to)?;
+        let session = desk.until_cancelled(prepare()).await?;
         let (mut question, mut shown) = plan(desk, &session, to).await?;
         loop {
             match tokio::time::timeout(PLAN_LIFE, desk.ask_for(question, details, Field::Button, "Start the run")).await
@@ -93,7 +106,7 @@ async fn plan_and_run(desk: &Arc<Desk>, request: &SessionRequest, to: &Frontend)
                 Ok(None) => return Err(ControllerError::cancelled("Not started; nothing was touched.")),
                 Err(_) => return Err(ControllerError::cancelled("This plan is half an hour old; make a new one.")),
             }
-            if FileStamps::of(&request.file, to)? != stamps {
+            if FileStamps::of(file, to)? != stamps {
                 break;
             }
             let (_, now) = plan(desk, &session, to).await?;
@@ -108,9 +121,9 @@ async fn plan_and_run(desk: &Arc<Desk>, request: &SessionRequest, to: &Frontend)
                     continue;
                 }
             }
-            desk.update(|state| (state.title, state.plan) = (format!("Run of {}", request.file.display()), None));
+            desk.update(|state| (state.title, state.plan) = (format!("Run of {}", file.display()), None));
             let watched = Frontend { watcher: Some(Arc::clone(desk) as _), ..to.clone() };
-            return run::start(session, &request.file, StartOptions::default(), &watched).await.map(end_of);
+            return run::start(session, file, StartOptions::default(), &watched).await.map(end_of);
         }
         details = vec!["The runbook or one of its files has changed, so nothing was started. This plan is new.".into()];
     }

@@ -39,7 +39,7 @@ pub const DATABASES: Kit = &[
 pub const POSTGRES_IN_POD: [&str; 3] = [include_str!("../scripts/pod-postgres.sh"), DATABASES[1], DATABASES[2]];
 
 /// Calls of shell functions that run one after the other, until one fails.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job(Vec<Vec<String>>);
 
 impl Job {

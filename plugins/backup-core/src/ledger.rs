@@ -8,7 +8,7 @@ use crate::claim::SUSPECT_TAG;
 use crate::jobs::{Job, Site};
 use crate::loss::{self, Verdict};
 use crate::measure::{self, Amount, Measure, Origin, Seen, Source};
-use crate::snapshots::{KEEP_TAG, NUMBER_TAG, Snapshot, Snapshots};
+use crate::snapshots::{KEEP_TAG, NUMBER_TAG, Snapshot, Snapshots, TOTALS_TAG};
 
 /// The user's answers about items. An answer names an item, or one of its groups.
 #[derive(Default, Input)]
@@ -466,6 +466,14 @@ impl Ledger {
         let of_items = self.items.values().flat_map(Record::nights);
         let kept = of_items.chain(&self.kept).map(|id| format!("{KEEP_TAG}{id:.8}"));
         kept.chain(self.suspects().map(|_| SUSPECT_TAG.to_owned())).collect()
+    }
+
+    /// Returns the tag by which a list of nights shows their sizes, without reading each.
+    pub fn totals_tag(&self) -> Option<String> {
+        let own = || self.items.values().filter(|it| it.good.is_none()).map(|it| &it.measure);
+        let sum = |of: fn(&Measure) -> u64| own().map(of).fold(0, u64::saturating_add);
+        let rows = sum(|it| it.tables.values().copied().fold(0, u64::saturating_add));
+        own().next().map(|_| format!("{TOTALS_TAG}{}:{}:{rows}", sum(|it| it.all.files), sum(|it| it.all.bytes)))
     }
 }
 

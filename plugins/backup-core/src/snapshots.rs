@@ -21,6 +21,12 @@ pub const KEEP_TAG: &str = "keep=";
 /// The start of a tag that names another snapshot with data of this night. An empty one stands for itself.
 pub const NEEDS_TAG: &str = "needs=";
 
+/// The start of the tag with a night's `FILES:BYTES:ROWS`, without those of suspect items.
+pub const TOTALS_TAG: &str = "totals=";
+
+/// The start of a tag `STACK=IMAGE`, for an image that the night before didn't have.
+pub const UPDATE_TAG: &str = "update=";
+
 /// The tag of a backup in which files are missing.
 pub const INCOMPLETE_TAG: &str = "incomplete";
 

@@ -32,7 +32,7 @@ pub fn midnight(year: i64, month: i64, day: i64) -> i64 {
 }
 
 /// Returns the seconds by which the zone of such a time is ahead of UTC.
-pub(crate) fn offset(text: &str) -> Option<i64> {
+pub fn offset(text: &str) -> Option<i64> {
     let zone = text.get(19..)?.trim_start_matches(|c: char| c == '.' || c.is_ascii_digit());
     match zone {
         "Z" | "" => Some(0),

@@ -158,6 +158,7 @@ fn save(
         job = job.arg(word).args(list);
     }
     let tags = ledger.tags().into_iter().filter(|tag| !input.tags.contains(tag)).chain([all.next_tag(&input.name)]);
+    let tags = tags.chain(ledger.totals_tag());
     let scan = ledger.scan_option().filter(|_| !all.0.is_empty()).map(|option| format!("{option}\n"));
     let options = scan.into_iter().chain(tags.map(|tag| format!("--tag={tag}\n")));
     let command =

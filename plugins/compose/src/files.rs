@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use runbook_sdk::prelude::*;
 
-use crate::jobs::{Ended, Job, Site};
+use crate::jobs::{Ended, Job, NOTES, Site};
 use crate::paths::{is_below, is_in};
 
 /// The beginnings of the types of file systems whose data are on another machine.
@@ -49,6 +49,14 @@ impl Mounts {
     /// Returns the mount point of the file system that a real path is on.
     pub(crate) fn point_of(&self, path: &str) -> &str {
         self.0.keys().rev().find(|point| is_in(path, point)).map_or("/", String::as_str)
+    }
+
+    /// Returns a folder of this name on the same disk as `path`, for data that are moved aside.
+    pub(crate) fn aside(&self, path: &str, name: &str) -> String {
+        match self.point_of(path) {
+            disk if disk == self.point_of(NOTES) => format!("{NOTES}/{name}"),
+            disk => crate::paths::join(disk, &format!(".runbook-{name}")),
+        }
     }
 
     pub(crate) fn has(&self, point: &str) -> bool {

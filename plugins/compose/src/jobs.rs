@@ -25,6 +25,8 @@ pub(crate) mod kit {
         DATABASES[5],
         include_str!("../scripts/moment.sh"),
     ];
+    pub(crate) const ASIDE: Kit =
+        &[FILES_SCRIPT, DOCKER[1], RESTIC_SCRIPT, MOMENT[6], include_str!("../scripts/aside.sh")];
     pub(crate) const BACKUPS: Kit = &[COMPOSE, RESTIC_SCRIPT];
     pub(crate) const SANDBOX: Kit = &[include_str!("../scripts/sandbox.sh")];
 }

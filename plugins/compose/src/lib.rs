@@ -14,6 +14,7 @@ mod describe;
 mod docker;
 mod down;
 mod files;
+mod going_back;
 mod health;
 mod host;
 mod jobs;
@@ -41,6 +42,8 @@ runbook_sdk::plugin! {
         "save" => save::converge;
         "backups" => backups::converge;
         "restore" => restore::converge;
+        "set-aside" => going_back::stack::converge;
+        "restore-path" => going_back::path::converge;
         "prove" => prove::converge;
         "prune" => prune::converge;
         "look" => look::converge;

@@ -61,7 +61,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     let copy = wanted.copy_repository.as_ref().filter(|_| !wanted.choice.describe && wanted.choice.night.is_empty());
     let repository = Repository::new(&host, wanted.key()).in_turn(copy)?;
     let cold = if wanted.choice.describe { repository.clone() } else { repository.clone().without_cache() };
-    let (all, backup, catalog) = open(&cold, &wanted.choice)?;
+    let (all, backup, catalog) = open(&cold, &wanted.choice.night)?;
     let mut proven = Proven { snapshot: backup.id.clone(), time: backup.time.clone(), ..Proven::default() };
     let mut proof = Proof { is_whole: wanted.choice.is_whole(), ..Proof::default() };
     let catalog = match catalog {

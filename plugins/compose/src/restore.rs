@@ -97,6 +97,8 @@ impl Choice {
 wanted_with_key! {
     #[input(flatten)]
     choice: Choice,
+    /// After `compose/set-aside`: its output of this name. These paths stay as they are, and the stack still gets its saved images.
+    staying: Option<Vec<String>>,
 }
 
 /// What later steps can refer to.
@@ -122,7 +124,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
     let machine = Machine::target("host")?;
     let (host, is_outdated) = Site::even_in_a_plan(&machine, kit::DOCKER)?;
     let repository = Repository::new(&host, wanted.key());
-    let (all, backup, catalog) = open(&repository, &wanted.choice)?;
+    let (all, backup, catalog) = open(&repository, &wanted.choice.night)?;
     let catalog = wanted.choice.apply(catalog?, &backup, &all)?;
     let restored = Restored { snapshot: backup.id.clone(), time: backup.time.clone(), ..Restored::default() };
     if wanted.choice.describe {
@@ -131,6 +133,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
         return Ok(Restored { checks, by_hand, ..restored });
     }
     let mut restore = Restore::new(&host, &repository, (&all, &backup), &catalog, &wanted.choice, None)?;
+    restore.staying.clone_from(&wanted.staying);
     // A plan may end early, since the rest depends on what it hasn't done.
     restore.run().inspect_err(|_| restore.problems.iter().for_each(|problem| warn!("{problem}")))?;
     if is_outdated && !restore.is_plan {
@@ -143,13 +146,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
 }
 
 /// Returns all snapshots, the chosen backup, and its catalog.
-pub(crate) fn open(repository: &Repository<'_>, choice: &Choice) -> Result<(Snapshots, Snapshot, Result<Catalog>)> {
+pub(crate) fn open(repository: &Repository<'_>, night: &str) -> Result<(Snapshots, Snapshot, Result<Catalog>)> {
     // Each start of restic takes most of a second, so with a snapshot's whole id, both run at once.
-    let early = (choice.night.len() == 64).then(|| repository.file_job(&choice.night, CATALOG));
+    let early = (night.len() == 64).then(|| repository.file_job(night, CATALOG));
     let jobs: Vec<Job> = [Repository::snapshots_job()].into_iter().chain(early).collect();
     let mut results = repository.site.look(kit::DOCKER, &jobs)?.into_iter();
     let snapshots = repository.snapshots(&results.next().unwrap_or_default())?;
-    let backup = choose(&snapshots, &repository.key.name, &choice.night)?;
+    let backup = choose(&snapshots, &repository.key.name, night)?;
     let catalog = match results.next().filter(|ended| has_catalog(backup) && ended.code == 0) {
         Some(ended) => Catalog::parse(&ended.lines.join("\n"), &backup.id),
         None => read_catalog(repository, backup, &snapshots),
@@ -177,6 +180,8 @@ pub(crate) struct Restore<'a> {
     catalog: &'a Catalog,
     choice: &'a Choice,
     trial: Option<Trial<'a>>,
+    /// If a stack goes back to an earlier night: the paths that don't go with it.
+    staying: Option<Vec<String>>,
 
     docker: Docker,
     /// The ids of the containers that were there before the first attempt of this step.
@@ -261,6 +266,7 @@ impl<'a> Restore<'a> {
             catalog,
             choice,
             trial,
+            staying: None,
             earlier_containers: run::baseline(
                 "containers",
                 &docker.containers.iter().map(|it| it.id.clone()).collect(),
@@ -301,8 +307,12 @@ impl<'a> Restore<'a> {
         let volumes = self.used_volumes();
         let mut loads = self.find_missing_databases()?;
         self.name_what_is_kept(&loads)?;
-        self.refuse_suspect_data(&loads);
-        self.refuse_other_data()?;
+        if self.staying.is_some() {
+            self.with_own_data.clear();
+        } else {
+            self.refuse_suspect_data(&loads);
+            self.refuse_other_data()?;
+        }
         self.refuse_mixed_nights();
         self.refuse_torn_files();
         self.check_what_was_left_out()?;

@@ -6,7 +6,7 @@ mod contents;
 mod definitions;
 mod places;
 mod servers;
-mod stacks;
+pub(crate) mod stacks;
 mod writers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -74,6 +74,8 @@ pub(crate) struct Hold {
 /// The result of a survey.
 #[derive(Debug, Default)]
 pub(crate) struct Picture {
+    /// The images that are new to their stacks, each as `STACK=IMAGE`.
+    pub(crate) updates: Vec<String>,
     pub(crate) catalog: Catalog,
     /// The paths that stay out of all snapshots, besides the SQLite files.
     pub(crate) skips: Vec<Skip>,

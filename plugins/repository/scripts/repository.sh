@@ -161,3 +161,26 @@ remove_damaged_files() {
 }
 
 remove_snapshots() { [ $# = 0 ] || when_unlocked restic forget -- "$@"; }
+
+# Describes a path, and the first entries of a folder, as JSON: SNAPSHOT PATH
+look_entries() {
+  read_repository ls --json -- "$1" "$2" > "$scratch"
+  sed -n 2,2002p "$scratch"
+}
+
+# Prints `SNAPSHOT BYTES DATE TIME` for each snapshot that has a path: PATH PATTERN OPTION...
+look_versions() {
+  export WANTED="$1"
+  shift
+  { read_repository find --long "$@" && echo complete; } | awk '
+    /^Found matching/ { id = $6 }
+    substr($0, index($0, "/")) == ENVIRON["WANTED"] { print id, $1 ~ /^d/ ? "-" : $4, $5, $6 }
+    END { exit $0 != "complete" }'
+}
+
+look_home() { read_repository dump -- "$1" /home | head -c 3000000; }
+
+# store_home FILE OPTION...
+store_home() { file=$1; shift; when_unlocked write_home "$@"; }
+
+write_home() { restic backup '--time=2001-01-01 12:00:00' --force --stdin --stdin-filename home "$@" < "$file"; }

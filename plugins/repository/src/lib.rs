@@ -1,9 +1,11 @@
-//! The `repository` plugin: checks, copies and repairs a restic repository as a whole, whatever kinds of data it has.
+//! The `repository` plugin: lists, checks, copies and repairs a restic repository as a whole, whatever kinds of data it has.
 
 mod arrivals;
 mod check;
 mod copy;
 mod damage;
+mod home;
+mod nights;
 mod protection;
 mod repair;
 mod store;
@@ -16,6 +18,9 @@ runbook_sdk::plugin! {
         "copy" => copy::copy;
         "prune-copy" => copy::prune;
         "repair" => repair::repair;
+        "nights" => nights::converge;
+        "keep-home" => home::keep;
+        "home" => home::read;
         "give-up" => repair::give_up;
     }
 }

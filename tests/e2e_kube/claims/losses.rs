@@ -260,7 +260,13 @@ fn a_node_starts_the_app_if_the_night_never_comes_back() {
     house.give_kubeconfig();
     assert_ne!(house.run(&["exec", "claims-save.toml", "--drill-kill", "namespace[${NAMESPACE}]/saved"]).code, Some(0));
     assert_eq!(cluster.get("deployment/chime").expect("the app exists")["spec"]["replicas"], 0);
-    cluster.kubectl(&["--namespace=kube-system", "patch", "lease/runbook", "-p", r#"{"spec": {"leaseDurationSeconds": 1}}"#]);
+    cluster.kubectl(&[
+        "--namespace=kube-system",
+        "patch",
+        "lease/runbook",
+        "-p",
+        r#"{"spec": {"leaseDurationSeconds": 1}}"#,
+    ]);
     cluster.wait_for("deployment/chime", "it runs again", |app| app["spec"]["replicas"] == 1);
     house.run(&["exec", "claims-save.toml"]).ok();
 }

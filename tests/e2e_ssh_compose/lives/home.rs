@@ -59,7 +59,11 @@ impl Home {
         let vault = with_disk(System::Debian13("restic restic-rest-server apache2-utils"));
         std::fs::create_dir_all(shared_cache()).expect("it is in the target folder");
         let plugins = (shared_cache(), "/var/lib/runbook-jobs/home/.cache".into());
-        let pi = MachineSpec { systemd: true, binds: vec![plugins, (faketime().into(), faketime().into())], ..vault.clone() };
+        let pi = MachineSpec {
+            systemd: true,
+            binds: vec![plugins, (faketime().into(), faketime().into())],
+            ..vault.clone()
+        };
         let machines = [vec![pi, vault], vec![with_disk(System::DOCKER); spares + 1]].concat();
         let house = House::of(DockerLab::start_each(&machines), TestEnv::new().var("RESTIC_PASSWORD", PASSWORD));
         let mut home = Self { house, docker: None, nas: 3, ahead: 0, old_program: None };
@@ -93,7 +97,11 @@ impl Home {
 
     /// Runs a script on `nas`, with the functions of `life.sh`.
     pub(crate) fn sh(&self, script: &str) -> String {
-        let output = self.nas().run(&["sh", "-ec", &format!("REGISTRY={LAB_REGISTRY}\n{}\n{script}", include_str!("../life.sh"))]);
+        let output = self.nas().run(&[
+            "sh",
+            "-ec",
+            &format!("REGISTRY={LAB_REGISTRY}\n{}\n{script}", include_str!("../life.sh")),
+        ]);
         assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     }
@@ -116,12 +124,16 @@ impl Home {
 
     /// Replaces `nas` by a fresh machine, and lets that reach the repositories.
     pub(crate) fn replace_nas(&mut self) {
+        self.lose_nas();
+        self.run(&["init", "--access"]).ok();
+    }
+
+    pub(crate) fn lose_nas(&mut self) {
         drop(self.docker.take().map(|it| it.attach(self.nas())));
         let old = self.entry_of_nas();
         self.nas += 1;
         self.edit_inventory(&old, &self.entry_of_nas());
         self.boot_nas();
-        self.run(&["init", "--access"]).ok();
     }
 
     pub(crate) fn edit_inventory(&self, old: &str, new: &str) {

@@ -7,9 +7,15 @@ use crate::evening::sh;
 
 /// Returns the kilobytes of the jobs' state, of the host's notes and cache, and the snapshots of both repositories.
 fn state(home: &Home) -> [usize; 4] {
-    let size = |host, folders| sh(host, &format!("du -sck {folders} | tail -n 1 | cut -f 1")).parse().expect("a number");
+    let size =
+        |host, folders| sh(host, &format!("du -sck {folders} | tail -n 1 | cut -f 1")).parse().expect("a number");
     let [first, copy] = [FIRST, COPY].map(|folder| home.restic(folder, "list snapshots").lines().count());
-    [size(home.pi(), "/var/lib/runbook-jobs/home/.local"), size(home.nas(), "/var/lib/runbook-* /var/cache/restic"), first, copy]
+    [
+        size(home.pi(), "/var/lib/runbook-jobs/home/.local"),
+        size(home.nas(), "/var/lib/runbook-* /var/cache/restic"),
+        first,
+        copy,
+    ]
 }
 
 #[test]

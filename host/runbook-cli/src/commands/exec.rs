@@ -67,7 +67,13 @@ pub(super) fn name_repositories(session: &session::Session) {
 
 /// Runs a runbook as one part of another command, whose questions the user has answered. Returns the exit code.
 pub(super) async fn run_part(setup: Setup, verbose: bool) -> Result<u8, ControllerError> {
-    run_approved(setup, verbose, show_next_commands).await
+    run_setup(setup, true, verbose, show_next_commands).await
+}
+
+/// Runs a runbook as one part of another command. It asks its own questions.
+pub(super) async fn run_asking(setup: Setup, verbose: bool) -> Result<u8, ControllerError> {
+    name_repositories(&setup.session);
+    run_setup(setup, false, verbose, show_next_commands).await
 }
 
 /// Runs the installation of a job. It isn't for `resume`, which would ask for the contents of its secret files.
@@ -77,16 +83,18 @@ pub(super) async fn run_installation(setup: Setup) -> Result<u8, ControllerError
         _ if ended.holds_targets => hint(&format!("run `runbook undo {run}`, and then repeat this command")),
         _ => hint(&format!("correct the cause, and repeat this command; or `runbook undo {run}`")),
     };
-    run_approved(setup, false, advise).await
+    run_setup(setup, true, false, advise).await
 }
 
-async fn run_approved(
+async fn run_setup(
     Setup { session, file }: Setup,
+    is_approved: bool,
     verbose: bool,
     advise: fn(&RunResult, Option<&ShortOutput>),
 ) -> Result<u8, ControllerError> {
     let (frontend, short) = frontend::with_output(false, verbose);
-    let options = StartOptions { approvals: Approvals { all: true, steps: Vec::new() }, ..StartOptions::default() };
+    let options =
+        StartOptions { approvals: Approvals { all: is_approved, steps: Vec::new() }, ..StartOptions::default() };
     let result = run::start(session, &file, options, &frontend).await;
     short.iter().for_each(|short| short.flush());
     let result = result?;

@@ -77,7 +77,7 @@ fn show_recoveries(hosts: &[HostReport]) {
     }
 }
 
-fn heading(text: &str) {
+pub(super) fn heading(text: &str) {
     let bold = Styles::BOLD;
     print(&format!("\n{bold}{text}{bold:#}"));
 }
@@ -105,7 +105,11 @@ async fn set_up_access(verbose: bool) -> Result<u8, ControllerError> {
 }
 
 /// Sets up one backup after the other. A failure doesn't keep the others from theirs.
-async fn set_up_all(schemes: Vec<Scheme>, programs: &[PathBuf], verbose: bool) -> Result<u8, ControllerError> {
+pub(super) async fn set_up_all(
+    schemes: Vec<Scheme>,
+    programs: &[PathBuf],
+    verbose: bool,
+) -> Result<u8, ControllerError> {
     let report = |event: CopyEvent<'_>| match event {
         CopyEvent::WroteRunbook(file) => print(&format!("wrote {file}")),
         CopyEvent::Kept(file) => print(&format!("kept {file}, which is there already")),
@@ -180,6 +184,7 @@ async fn set_up_backup(scheme: Scheme, programs: &[PathBuf], verbose: bool) -> R
         }
         None => None,
     };
+    let kept = keep_home(&[scheme]).await?;
     match (is_proven, scheduled) {
         (_, Some(code)) if code != exit_code::SUCCESS => return stop(code, "saved once, but not all is scheduled"),
         (false, None) => return stop(proof, "saved once, but neither proven nor scheduled"),
@@ -187,11 +192,10 @@ async fn set_up_backup(scheme: Scheme, programs: &[PathBuf], verbose: bool) -> R
         (true, _) if upkeep != exit_code::SUCCESS => {
             return stop(upkeep, "saved, but its check or its second copy failed");
         }
+        (true, _) if kept != exit_code::SUCCESS => return stop(kept, "saved, but without the runbooks"),
         (true, _) => runbook_controller::status::refresh(Path::new("."), &frontend).await?,
     }
-    let file = scheme.restore();
-    heading("For the day when this computer is gone, too");
-    print(&format!("  runbook print {file} --html dr.html\n  runbook bundle {file} /media/stick/dr --secrets\n"));
+    show_recover_commands(scheme).await?;
     print(match (scheme.prove().is_some(), scheduled.is_some()) {
         (true, true) => "saved, proven and scheduled",
         (true, false) => "saved and proven, but not scheduled",
@@ -199,6 +203,28 @@ async fn set_up_backup(scheme: Scheme, programs: &[PathBuf], verbose: bool) -> R
         (false, false) => "saved, but not scheduled",
     });
     Ok(exit_code::SUCCESS)
+}
+
+/// Stores the folder's inventory, runbooks and schedules in the repositories of these schemes. Returns the exit code.
+pub(super) async fn keep_home(schemes: &[Scheme]) -> Result<u8, ControllerError> {
+    let mut worst = exit_code::SUCCESS;
+    for scheme in schemes {
+        if let Some(setup) = init::home::prepare_keeping(*scheme, &frontend::plain()).await? {
+            worst = worst.max(run_part(setup, false).await?);
+        }
+    }
+    Ok(worst)
+}
+
+pub(super) async fn show_recover_commands(scheme: Scheme) -> Result<(), ControllerError> {
+    let file = scheme.restore();
+    heading("For the day when this computer is gone, too");
+    print(&format!("  runbook print {file} --html dr.html\n  runbook bundle {file} /media/stick/dr --secrets\n"));
+    let commands = init::home::commands(scheme, &frontend::plain()).await?;
+    if !commands.is_empty() {
+        print(&format!("Keep this with your password. The sheet has it, too:\n  {}\n", commands.join("\n  ")));
+    }
+    Ok(())
 }
 
 /// Checks the repository for the first time, and makes its second copy. Returns the exit code.
@@ -216,7 +242,7 @@ async fn check_and_copy(scheme: Scheme, verbose: bool) -> Result<u8, ControllerE
     Ok(error::code_of(&failure))
 }
 
-async fn schedule_jobs(nights: Nights, programs: &[PathBuf]) -> Result<u8, ControllerError> {
+pub(super) async fn schedule_jobs(nights: Nights, programs: &[PathBuf]) -> Result<u8, ControllerError> {
     let mut trusted = BTreeSet::new();
     for (host, mut job) in nights {
         // The user is asked once for each machine.

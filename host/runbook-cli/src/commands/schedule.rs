@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use runbook_controller::clock;
 use runbook_controller::error::ControllerError;
+use runbook_controller::init::{Scheme, home};
 use runbook_controller::monitoring::MonitoredJob;
 use runbook_controller::schedule::{self, InstalledJob, ScheduleOptions, ScheduleTime, UpdatePlace};
 use runbook_model::exit_code;
@@ -71,6 +72,9 @@ async fn update(of: &Path, args: &args::Schedule) -> Result<u8, ControllerError>
         }
         worst = worst.max(code);
     }
+    if home::is_kept() {
+        worst = worst.max(Box::pin(super::init::keep_home(&Scheme::of_inventory()?)).await?);
+    }
     Ok(worst)
 }
 
@@ -85,7 +89,8 @@ async fn update_one(
             Ok(install(&ScheduleOptions { store_secrets: args.store_secrets, ..job }, &host, programs).await?.0)
         }
         UpdatePlace::Cluster => {
-            let (setup, record) = schedule::prepare_cronjob_update(&job, args.kubernetes.as_deref(), &frontend::plain()).await?;
+            let (setup, record) =
+                schedule::prepare_cronjob_update(&job, args.kubernetes.as_deref(), &frontend::plain()).await?;
             let code = run_installation(setup).await?;
             if code == exit_code::SUCCESS {
                 record.remember();

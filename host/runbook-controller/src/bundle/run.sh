@@ -1,5 +1,5 @@
 #!/bin/sh
-# sh run plan | exec | next | resume | undo | serve   Carries out the recovery in this folder, on any Linux computer, without a network beyond yours.
+# sh run recover | plan | exec | next | resume | undo | serve   Carries out the recovery in this folder, on any Linux computer, without a network beyond yours.
 set -eu
 umask 077
 main='@main@'
@@ -67,11 +67,20 @@ fi
 verb=${1:-plan}
 [ $# = 0 ] || shift
 case $verb in
-  plan | exec | ready | drift | resume | undo | done | resolve | serve)
+  plan | exec | ready | drift | resume | undo | done | resolve | serve | init | recover | restore | snapshots)
     if [ -e secrets ]; then
       [ -e "$work/secrets.json" ] || "$program" unseal secrets "$work"
       export RUNBOOK_SECRETS="$work/secrets.json"
     fi
+    ;;
+esac
+# These work on the current folder. A recovery edits the inventory, so it gets a copy.
+case $verb in
+  init | restore | snapshots) cd -- "$(dirname -- "files/$main")" ;;
+  recover)
+    [ -e "$HOME/runbook-home" ] || { cp -R files "$HOME/runbook-home"; chmod -R u+w "$HOME/runbook-home"; }
+    cd -- "$(dirname -- "$HOME/runbook-home/$main")"
+    echo "run: your runbooks are now in $PWD" >&2
     ;;
 esac
 # Nobody else needs it: not the steps on this computer either.

@@ -147,18 +147,7 @@ pub async fn ask_for_nights(
     let save_at = time("When should it save?", "03:00")?;
     let prove = scheme.prove().map(|file| time("When should it prove the backup?", "sun 06:00").map(|at| (file, at)));
     let prove = prove.transpose()?;
-    let address = |question: &str| {
-        ask_until(frontend, &format!("{question} [none] "), |answer| match answer {
-            "" | "none" => Ok(None),
-            _ if notify::is_address(answer) => Ok(Some(answer.to_owned())),
-            _ => Err("it must begin with http:// or https://".to_owned()),
-        })
-    };
-    let notify = address("Address of an ntfy topic, for messages about failures?")?;
-    let ping = address("Address of a check in healthchecks or Uptime Kuma, which notices missed nights?")?;
-    if notify.is_none() && ping.is_none() {
-        frontend.hint("nobody will be told if a night fails: `runbook status --refresh` shows how they went");
-    }
+    let Monitoring { ping, notify, .. } = ask_for_monitoring(frontend)?;
 
     let job = |file: &str, when, ping| ScheduleOptions {
         file: PathBuf::from(file),
@@ -188,8 +177,25 @@ pub async fn ask_for_nights(
     Ok(Some(jobs))
 }
 
+/// Asks who hears of the nights.
+pub(super) fn ask_for_monitoring(frontend: &Frontend) -> Result<Monitoring, ControllerError> {
+    let address = |question: &str| {
+        ask_until(frontend, &format!("{question} [none] "), |answer| match answer {
+            "" | "none" => Ok(None),
+            _ if notify::is_address(answer) => Ok(Some(answer.to_owned())),
+            _ => Err("it must begin with http:// or https://".to_owned()),
+        })
+    };
+    let notify = address("Address of an ntfy topic, for messages about failures?")?;
+    let ping = address("Address of a check in healthchecks or Uptime Kuma, which notices missed nights?")?;
+    if notify.is_none() && ping.is_none() {
+        frontend.hint("nobody will be told if a night fails: `runbook status --refresh` shows how they went");
+    }
+    Ok(Monitoring { ping, notify, metrics: None })
+}
+
 /// Asks a question until `parse` accepts the answer.
-fn ask_until<T>(
+pub(super) fn ask_until<T>(
     frontend: &Frontend,
     question: &str,
     parse: impl Fn(&str) -> Result<T, String>,

@@ -28,7 +28,7 @@ fn text<'v>(table: &'v Value, key: &str) -> Option<&'v str> {
 }
 
 /// Returns the name or the address that the inventory has for a scheme's repository.
-fn answer(scheme: Scheme) -> Option<String> {
+pub(super) fn answer(scheme: Scheme) -> Option<String> {
     Some(hosts_file::answers().get(scheme.repository_input()?)?.as_str()?.to_owned())
 }
 
@@ -69,7 +69,12 @@ pub(super) fn ask_for_first(
 }
 
 /// Returns the keys of a declaration. A login is only kept in memory, as the variables that those keys name.
-fn ask_for_details(name: &str, address: &str, is_at_home: bool, frontend: &Frontend) -> Result<Table, ControllerError> {
+pub(super) fn ask_for_details(
+    name: &str,
+    address: &str,
+    is_at_home: bool,
+    frontend: &Frontend,
+) -> Result<Table, ControllerError> {
     let mut keys = table([("address", address.into())]);
     if let Some((kind, parts)) = LOGINS.iter().find(|(kind, _)| address.starts_with(kind))
         && (*kind == "s3:" || frontend.agrees("Does the server want a login?", true)?)

@@ -61,17 +61,27 @@ pub(crate) fn repositories() -> Table {
 
 /// Declares a repository, in place of any other of that name.
 pub(crate) fn set_repository(name: &str, keys: &Table) -> Result<(), ControllerError> {
+    declare("repositories", name, keys)
+}
+
+/// Returns the keys of a host.
+pub(crate) fn host(name: &str) -> Table {
+    section(&read(), "hosts").get(name).and_then(Value::as_table).cloned().unwrap_or_default()
+}
+
+/// Writes the table of one name in a section, in place of any other of that name.
+pub(crate) fn declare(kind: &str, name: &str, keys: &Table) -> Result<(), ControllerError> {
     let line = |(key, value): (&String, &Value)| match value.as_table().filter(|_| key == "env") {
         Some(env) => env.iter().map(|(variable, source)| format!("env.{variable} = {source}\n")).collect(),
         None => format!("{key} = {value}\n"),
     };
-    let (text, new) = (read(), format!("[repositories.{name}]\n{}", String::from_iter(keys.iter().map(line))));
+    let (text, new) = (read(), format!("[{kind}.{name}]\n{}", String::from_iter(keys.iter().map(line))));
     let outline = Outline::of(&text).unwrap_or_default();
-    let edited = match outline.declaration(&PieceName { section: "repositories".into(), key: name.into() }) {
+    let edited = match outline.declaration(&PieceName { section: kind.into(), key: name.into() }) {
         Some(old) => text.replacen(old.body.trim_end(), new.trim_end(), 1),
         None => format!("{text}\n{new}"),
     };
-    if section(&edited, "repositories").get(name).and_then(Value::as_table) != Some(keys) {
+    if section(&edited, kind).get(name).and_then(Value::as_table) != Some(keys) {
         return Err(ControllerError::usage(format!("{INVENTORY_FILE} can't be edited"))
             .hint(format!("write this there:\n{new}")));
     }

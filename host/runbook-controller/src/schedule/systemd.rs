@@ -116,7 +116,11 @@ pub async fn write_units(
         on_written(&path);
     }
     let timer = std::path::absolute(folder.join(format!("{name}.timer"))).map_err(ControllerError::internal)?;
-    options.updates.clone().unwrap_or(options.record(&name, &loaded.runbook, &file, JobPlace::Local { timer })).remember();
+    options
+        .updates
+        .clone()
+        .unwrap_or(options.record(&name, &loaded.runbook, &file, JobPlace::Local { timer }))
+        .remember();
     let env_inputs = env_inputs(&loaded, options).into_iter().filter(|(input, _)| !stored.0.contains_key(&input.name));
     let env_inputs = env_inputs.map(|(input, variable)| (input.name.clone(), variable.to_owned())).collect();
     Ok(SystemdUnits { name, timers, is_root, env_inputs, has_stored_secrets: !stored.0.is_empty() })

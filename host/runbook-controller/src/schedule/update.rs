@@ -85,7 +85,9 @@ pub async fn prepare_cronjob_update(
     };
 
     let pod = |cronjob: &Value| cronjob["spec"]["jobTemplate"]["spec"]["template"]["spec"].clone();
-    let version = |it: &Value| Some(it["metadata"]["annotations"][JobOriginals::ANNOTATION].as_str()?.split(' ').next()?.to_owned());
+    let version = |it: &Value| {
+        Some(it["metadata"]["annotations"][JobOriginals::ANNOTATION].as_str()?.split(' ').next()?.to_owned())
+    };
     if image.is_none() && version(old) != version(&new) {
         return Err(ControllerError::usage(format!("the CronJob {name} has the image of another version"))
             .hint("push this version's image, and add --kubernetes IMAGE"));
@@ -99,7 +101,8 @@ pub async fn prepare_cronjob_update(
     let container = json!({ "name": "runbook", "image": image, "env": pod["containers"][0]["env"] });
     let mut patch = new.clone();
     patch["spec"] = json!({ "jobTemplate": new["spec"]["jobTemplate"] });
-    patch["spec"]["jobTemplate"]["spec"]["template"]["spec"] = json!({ "containers": [container], "volumes": [pod["volumes"][0]] });
+    patch["spec"]["jobTemplate"]["spec"]["template"]["spec"] =
+        json!({ "containers": [container], "volumes": [pod["volumes"][0]] });
 
     let mut builder = SetupBuilder::new(&session);
     let manifest = builder.text(&format!("{files}\n---\n{patch}"));

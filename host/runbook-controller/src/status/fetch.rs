@@ -38,6 +38,22 @@ pub async fn refresh(folder: &Path, frontend: &Frontend) -> Result<(), Controlle
     Box::pin(repositories::refresh(folder, &sessions, frontend)).await
 }
 
+/// Returns the end of the log of a job on another host.
+pub async fn job_log(folder: &Path, name: &str, frontend: &Frontend) -> Result<String, ControllerError> {
+    let jobs = schedules::all(&outline::canonical(folder)?, &mut Verdict::new(folder, clock::now_ms()))?;
+    let job = jobs.into_iter().map(|it| it.stored).find(|it| it.name == name);
+    let Some(StoredJob { place: JobPlace::Host { host, .. }, file, vars, .. }) = job else {
+        return Err(ControllerError::usage(format!("{name} is no job on another host")));
+    };
+    let reader = TargetReader::of(&session::prepare_logins(&file, &vars, frontend).await?, frontend);
+    let output = reader
+        .script(&host, &[repositories::SCRIPT, "journalctl", "--no-hostname", "-n", "200", "-u", name], true)
+        .await;
+    reader.close().await;
+    let output = output.map_err(ControllerError::failed)?;
+    Ok(format!("{}{}", output.stdout.lossy(), output.stderr.lossy()))
+}
+
 /// Returns the session of each runbook whose job has answered.
 async fn fetch_jobs(folder: &Path, frontend: &Frontend) -> Result<BTreeMap<PathBuf, Session>, ControllerError> {
     // Files that can't be read are reported by the status itself.

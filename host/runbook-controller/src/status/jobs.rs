@@ -64,12 +64,15 @@ pub(super) fn judge(evidence: &Evidence, nights: &[Vec<NightSeries<'_>>], verdic
 /// Reports a job elsewhere that doesn't run what this computer has.
 fn judge_copy(job: &ScheduledJob, verdict: &mut Verdict) {
     let is_cronjob = job.stored.place == JobPlace::Cluster;
-    let Some(fetched) = job.fetched.as_ref().filter(|it| it.stopped.is_none() && (!is_cronjob || it.at.is_some())) else {
+    let Some(fetched) = job.fetched.as_ref().filter(|it| it.stopped.is_none() && (!is_cronjob || it.at.is_some()))
+    else {
         return;
     };
     let difference = match &job.stored.originals {
         None => Some("a copy that an earlier version has installed".to_owned()),
-        Some(it) if is_cronjob && fetched.stamp != Some(it.stamp()) => Some("older files, as of the last refresh".to_owned()),
+        Some(it) if is_cronjob && fetched.stamp != Some(it.stamp()) => {
+            Some("older files, as of the last refresh".to_owned())
+        }
         Some(it) => it.difference(),
     };
     if let Some(what) = difference {

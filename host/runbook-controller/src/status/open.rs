@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use runbook_language::plan::{Repository, Uses};
-use runbook_model::event::{Event, StepOutcome};
+use runbook_model::event::StepOutcome;
 use runbook_model::manifest::Action;
 use runbook_model::manifest::condition::is_unknown;
 use serde::{Deserialize, Serialize};
@@ -15,9 +15,8 @@ use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::known_inputs::known_inputs;
 use crate::session::{self, Session, SessionRequest};
-use crate::setup::{SetupBuilder, table};
 use crate::steps::walk;
-use crate::{clock, describe, inventory, ssh_config};
+use crate::{clock, setup, ssh_config};
 
 /// The result of opening a repository. Jobs on other hosts send it as JSON, so fields may only be added.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -56,20 +55,24 @@ pub(super) struct RepositoryHealth {
 }
 
 /// A repository, with the inputs that open it on each of its hosts.
-pub(super) type RepositoryUse = (OpenedRepository, BTreeMap<String, Value>);
+pub(crate) type RepositoryUse = (OpenedRepository, BTreeMap<String, Value>);
 
 fn checks(action: &Action) -> bool {
     action.outputs["properties"].get("is_damaged").is_some()
 }
 
-/// True if an action saves into a repository, or checks one.
-pub(super) fn keeps_backups(action: &Action) -> bool {
-    let saves = action.protects.is_some() && action.issues_receipts.iter().flatten().next().is_some();
-    action.backup_at.is_some() && (saves || checks(action))
+/// True if an action saves into a repository.
+pub(crate) fn saves(action: &Action) -> bool {
+    action.backup_at.is_some() && action.protects.is_some() && action.issues_receipts.iter().flatten().next().is_some()
 }
 
-/// Finds the repositories of a session, by their names.
-pub(super) fn uses(session: &Session) -> BTreeMap<String, RepositoryUse> {
+/// True if an action saves into a repository, or checks one.
+pub(super) fn keeps_backups(action: &Action) -> bool {
+    saves(action) || action.backup_at.is_some() && checks(action)
+}
+
+/// Finds the repositories of some actions of a session, by their names.
+pub(crate) fn uses(session: &Session, is_meant: fn(&Action) -> bool) -> BTreeMap<String, RepositoryUse> {
     let (mut found, scope, declared) =
         (BTreeMap::<_, RepositoryUse>::new(), session.scope(), &session.runbook.repositories);
     walk(&session.runbook, &mut |step| {
@@ -77,8 +80,7 @@ pub(super) fn uses(session: &Session) -> BTreeMap<String, RepositoryUse> {
             return;
         };
         // The backups of other people's plugins may not be restic's.
-        let place =
-            action.backup_at.as_ref().filter(|_| keeps_backups(action) && !session.catalog.is_third_party(plugin));
+        let place = action.backup_at.as_ref().filter(|_| is_meant(action) && !session.catalog.is_third_party(plugin));
         let Some(on) = place.and_then(|place| step.role(&place.role)) else { return };
         let inputs = known_inputs(step, action, Some(&scope));
         let is_known = |name: &str| inputs.get(name).is_some_and(|value| !is_unknown(value));
@@ -124,9 +126,9 @@ pub(super) fn uses(session: &Session) -> BTreeMap<String, RepositoryUse> {
 /// Opens each repository of a session, on one of its hosts after the other until that works.
 pub(crate) async fn open(session: &Session, frontend: &Frontend) -> Result<Vec<OpenedRepository>, ControllerError> {
     let mut all = Vec::new();
-    for (mut repository, hosts) in uses(session).into_values() {
-        for (host, inputs) in hosts.iter().take(3) {
-            match Box::pin(look(session, host, inputs, frontend)).await? {
+    for (mut repository, hosts) in uses(session, keeps_backups).into_values() {
+        for host in hosts.iter().take(3) {
+            match setup::ask(session, host, ("repository/look", &Value::Null), frontend).await? {
                 Ok(health) => {
                     (repository.health, repository.error) = (Some(health), None);
                     break;
@@ -139,35 +141,6 @@ pub(crate) async fn open(session: &Session, frontend: &Frontend) -> Result<Vec<O
         all.push(repository);
     }
     Ok(all)
-}
-
-async fn look(
-    session: &Session,
-    host: &str,
-    inputs: &Value,
-    frontend: &Frontend,
-) -> Result<Result<RepositoryHealth, (StepOutcome, String)>, ControllerError> {
-    let mut builder = SetupBuilder::new(session);
-    let mut value = |name: &str, value: &Value| match value.as_str() {
-        Some(text) => builder.text(text),
-        None => builder.secret(name, inventory::reveal(value, &session.secrets.0)),
-    };
-    let mut with = table(["repository", "password"].map(|name| (name, value(name, &inputs[name]))));
-    let env = inputs["env"].as_object().into_iter().flatten().map(|(name, it)| (name.clone(), value(name, it)));
-    with.insert("env".to_owned(), toml::Table::from_iter(env).into());
-    builder.become_root_on(host);
-    builder.step("open", "repository/look", host, with);
-    let setup = builder.finish(&format!("open-{}", std::process::id()), frontend).await?;
-    let _ = std::fs::remove_file(&setup.file);
-    let results =
-        describe::records(setup.session, frontend).await?.into_iter().filter_map(|record| match record.event {
-            Event::StepFinished { outcome, outputs, .. } if outcome.is_ok() => {
-                serde_json::from_value(outputs).ok().map(Ok)
-            }
-            Event::StepFinished { outcome, reason, .. } => reason.map(|why| Err((outcome, why))),
-            _ => None,
-        });
-    Ok(results.into_iter().next().unwrap_or_else(|| Err((StepOutcome::Unreachable, format!("{host} gave no answer")))))
 }
 
 /// Opens the repositories of an installed job with its stored secrets, and returns the results as JSON.

@@ -21,7 +21,7 @@ use crate::status_store::{self, JobPlace, StoredJob};
 use crate::{clock, run_folders, schedule};
 
 /// Runs a job's wrapper with its arguments, as root.
-const SCRIPT: &str = r#"[ "$(id -u)" = 0 ] || set -- sudo -n "$@"; "$@" | head -c 2000000"#;
+pub(super) const SCRIPT: &str = r#"[ "$(id -u)" = 0 ] || set -- sudo -n "$@"; "$@" | head -c 2000000"#;
 
 /// Opens the repositories of the runbooks that have a job or have run. `logins` has the sessions of remote jobs.
 pub(super) async fn refresh(
@@ -43,7 +43,7 @@ pub(super) async fn refresh(
             all.push(OpenedRepository { name: format!("of {}", runbook.file), ..OpenedRepository::default() });
             continue;
         };
-        let used = open::uses(&bare);
+        let used = open::uses(&bare, open::keeps_backups);
         if used.keys().any(|name| !all.iter().any(|it| it.name == *name)) {
             let opened = match ask_job(job, logins.get(&file), frontend).await {
                 Some(opened) => opened,
@@ -66,6 +66,21 @@ pub(super) async fn refresh(
     all.iter_mut().flat_map(|it| &mut it.health).for_each(|health| health.snapshots.clear());
     let path = status_store::path(REPOSITORIES, &root)?;
     status_store::try_write(&path, &all).map_err(|it| ControllerError::internal(format!("{}: {it}", path.display())))
+}
+
+/// Returns the runbooks of a folder, each with the inputs of its job, or else the repositories of its last run.
+pub(crate) fn usual_inputs(folder: &Path) -> Result<Vec<(PathBuf, InputValues)>, ControllerError> {
+    let evidence = Evidence::collect(folder, &mut Verdict::new(folder, clock::now_ms()))?;
+    let keeps_any = evidence.runbooks.iter().any(|it| it.outline.keeps_backups);
+    let inputs = |runbook: &RunbookEvidence| {
+        let job = runbook.jobs.iter().map(|it| &it.stored).find(|it| it.exec);
+        let given = job.map(|it| it.vars.clone()).or_else(|| last_inputs(runbook)).into_iter().flatten().collect();
+        (
+            folder.join(&runbook.file),
+            InputValues { given, secrets: job.and_then(schedule::stored_secrets).unwrap_or_default() },
+        )
+    };
+    Ok(evidence.runbooks.iter().filter(|it| it.outline.keeps_backups || !keeps_any).map(inputs).collect())
 }
 
 /// Returns the repositories that the last run on this computer was given, if there was one that got anywhere.

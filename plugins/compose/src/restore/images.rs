@@ -23,7 +23,7 @@ pub(super) struct Pull<'a> {
 }
 
 /// Returns the id under which a Docker has exactly this image.
-fn exact<'d>(docker: &'d Docker, image: &Image) -> Option<&'d str> {
+pub(crate) fn exact<'d>(docker: &'d Docker, image: &Image) -> Option<&'d str> {
     let by_id = Some(&image.id).filter(|id| !id.is_empty()).and_then(|id| docker.image(id));
     let by_digest = || docker.image(image.digest.as_ref()?);
     by_id.or_else(by_digest).or_else(|| docker.image(&alias(image))).map(|image| image.id.as_str())

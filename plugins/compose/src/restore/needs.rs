@@ -66,6 +66,13 @@ impl<'a> Restore<'a> {
             }
             let verdict = match path {
                 None => Verdict::Restore,
+                Some(path)
+                    if self.staying.iter().flatten().any(|it| crate::paths::is_in(path, it))
+                        && files.contains_key(path)
+                        && !self.notes.is(path, MOVING) =>
+                {
+                    Verdict::Keep
+                }
                 Some(path) if self.notes.is(path, MOVING) || self.is_in_new_volume(place) => Verdict::Restore,
                 Some(path)
                     if files.get(path).is_some_and(|file| self.is_untouched(place, path, file))

@@ -16,7 +16,7 @@ use crate::repository::seconds_now;
 pub(crate) const FILE: &str = "restores";
 
 /// A place is being filled. It may look as if it had data.
-pub(super) const MOVING: &str = "moving";
+pub(crate) const MOVING: &str = "moving";
 /// A server, a database or an anonymous volume is ours, and hasn't got its data yet.
 pub(super) const NEW: &str = "new";
 pub(crate) const DONE: &str = "done";

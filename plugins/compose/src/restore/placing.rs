@@ -12,7 +12,7 @@ use super::notes::{DONE, MOVING, volume_key};
 use crate::catalog::{Place, PlaceKind};
 use crate::docker::Volume;
 use crate::files;
-use crate::jobs::{Job, NOTES, kit};
+use crate::jobs::{Job, kit};
 use crate::paths::{is_below, is_in, join, outermost, rebase};
 use crate::words::list;
 
@@ -211,11 +211,7 @@ impl<'a> Restore<'a> {
 
     /// Returns the folder, on the same disk as `path`, for data that are moved aside.
     pub(super) fn aside(&self, path: &str, reason: &str) -> String {
-        let (disk, id) = (self.mounts.point_of(path), self.backup.id.get(..8).unwrap_or(&self.backup.id));
-        match disk == self.mounts.point_of(NOTES) {
-            true => format!("{NOTES}/{reason}-{id}"),
-            false => join(disk, &format!(".runbook-{reason}-{id}")),
-        }
+        self.mounts.aside(path, &format!("{reason}-{:.8}", self.backup.id))
     }
 
     /// Returns the job that empties places again, and the look that tells whether they have files. Nothing is deleted.
@@ -223,7 +219,7 @@ impl<'a> Restore<'a> {
         let present = self.present.iter().copied();
         let shares = self.catalog.left_out.iter().filter(|it| it.is_needed).map(|it| it.what.as_str());
         let mut staying: Vec<String> = present.chain(shares).filter_map(|path| self.destination(path)).collect();
-        staying.extend(self.kept_server_files.iter().cloned());
+        staying.extend(self.kept_server_files.iter().chain(self.staying.iter().flatten()).cloned());
         staying.extend([self.docker.root.clone()].into_iter().chain(self.repository.folder().map(str::to_owned)));
         let foreign = self.not_own_data();
 

@@ -27,6 +27,11 @@ pub(super) fn save(
 ) -> Result<()> {
     let (wish, facet) = (picture.catalog.saved_images, repository.facet());
     let before = earlier.iter().flat_map(|it| &it.stacks).flat_map(|stack| &stack.images);
+    for (stack, old) in picture.catalog.stacks.iter().filter_map(|it| Some((it, earlier?.stack(&it.name)?))) {
+        let new =
+            stack.images.iter().filter(|it| !old.images.is_empty() && old.images.iter().all(|old| old.id != it.id));
+        picture.updates.extend(new.map(|image| format!("{}={:.60}", stack.name, crate::paths::file_name(&image.name))));
+    }
     // An image that a recovery has loaded has no digest.
     for image in picture.catalog.stacks.iter_mut().flat_map(|it| &mut it.images).filter(|it| it.digest.is_none()) {
         image.digest = before.clone().find(|it| it.id == image.id).and_then(|it| it.digest.clone());

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_backup_core::measure::Amount;
 use runbook_backup_core::repository::BackupSummary;
-use runbook_backup_core::snapshots::NEEDS_TAG;
+use runbook_backup_core::snapshots::{NEEDS_TAG, UPDATE_TAG};
 use runbook_sdk::prelude::*;
 
 use crate::catalog::copies::Copies;
@@ -156,6 +156,8 @@ impl Maker<'_> {
         // restic would only take the last snapshot with the same paths, and otherwise read all files again.
         let parent = self.all.0.iter().rfind(|it| it.host == name && tags.iter().all(|tag| it.has_tag(tag)));
         let own_tags = picture.catalog.ledger.tags().into_iter().chain([self.all.next_tag(name)]);
+        let updates = picture.updates.iter().map(|it| format!("{UPDATE_TAG}{it}"));
+        let own_tags = own_tags.chain(picture.catalog.ledger.totals_tag()).chain(updates);
         Job::new("back_up")
             .args(parent.and(picture.catalog.ledger.scan_option()))
             .arg(format!("--host={name}"))

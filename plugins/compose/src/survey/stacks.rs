@@ -19,13 +19,7 @@ impl Survey<'_> {
         let docker = self.docker;
         let mut groups: BTreeMap<String, Vec<&Container>> = BTreeMap::new();
         for container in &docker.containers {
-            let is_taken = docker.containers.iter().any(|other| other.project == container.name);
-            let name = match (container.project.is_empty(), is_taken) {
-                (false, _) => container.project.clone(),
-                (true, false) => container.name.clone(),
-                (true, true) => format!("{}.container", container.name),
-            };
-            groups.entry(name).or_default().push(container);
+            groups.entry(stack_of(docker, container)).or_default().push(container);
         }
         for (name, containers) in groups {
             if self.wishes.only.is_some_and(|folder| !containers.iter().any(|it| it.folder == folder)) {
@@ -60,57 +54,67 @@ impl Survey<'_> {
         let mut images: Vec<catalog::Image> = own.iter().map(|container| image_of(self.docker, container)).collect();
         images.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
         images.dedup();
-        let containers = own.iter().map(|container| self.record(container, &own)).collect();
+        let containers =
+            own.iter().map(|container| record(self.docker, container, &own, self.wishes.data_folder)).collect();
         let project = newest.map(|container| Project::of(container));
         self.picture.catalog.stacks.push(Stack { name, project, containers, images, ..Stack::default() });
     }
+}
 
-    fn record(&self, container: &Container, siblings: &[&Container]) -> catalog::Container {
-        let name_of = |reference: &str| self.docker.container(reference).map_or(reference, |it| &it.name).to_owned();
-        let mut references = BTreeMap::new();
-        let modes = [
-            ("NetworkMode", &container.network_mode),
-            ("PidMode", &container.pid_mode),
-            ("IpcMode", &container.ipc_mode),
-        ];
-        for (key, mode) in modes {
-            let owner = mode.strip_prefix("container:").map(name_of);
-            references.extend(owner.map(|owner| (key.to_owned(), json!(format!("container:{owner}")))));
-        }
-        let lenders = container.volumes_from.iter().map(|it| it.split_once(':').unwrap_or((it, "rw")));
-        if !container.volumes_from.is_empty() {
-            let lenders = lenders.clone().map(|(lender, mode)| format!("{}:{mode}", name_of(lender)));
-            references.insert("VolumesFrom".to_owned(), lenders.collect());
-        }
-        let is_dependency = |other: &&&Container| container.dependencies().any(|(service, _)| service == other.service);
+/// Describes a container, whose settings are kept below `folder`.
+pub(crate) fn record(
+    docker: &Docker,
+    container: &Container,
+    siblings: &[&Container],
+    folder: &str,
+) -> catalog::Container {
+    let name_of = |reference: &str| docker.container(reference).map_or(reference, |it| &it.name).to_owned();
+    let mut references = BTreeMap::new();
+    let modes =
+        [("NetworkMode", &container.network_mode), ("PidMode", &container.pid_mode), ("IpcMode", &container.ipc_mode)];
+    for (key, mode) in modes {
+        let owner = mode.strip_prefix("container:").map(name_of);
+        references.extend(owner.map(|owner| (key.to_owned(), json!(format!("container:{owner}")))));
+    }
+    let lenders = container.volumes_from.iter().map(|it| it.split_once(':').unwrap_or((it, "rw")));
+    if !container.volumes_from.is_empty() {
+        let lenders = lenders.clone().map(|(lender, mode)| format!("{}:{mode}", name_of(lender)));
+        references.insert("VolumesFrom".to_owned(), lenders.collect());
+    }
+    let is_dependency = |other: &&&Container| container.dependencies().any(|(service, _)| service == other.service);
 
-        catalog::Container {
-            name: container.name.clone(),
-            service: container.service.clone(),
-            number: container.number.clone(),
-            image: container.image.clone(),
-            image_id: container.image_id.clone(),
-            runs: container.is_running(),
-            was_unwell: container.is_running()
-                && container.health != "starting"
-                && Health::of(container) != Health::Well,
-            has_database: false,
-            settings: Some(Stored::at(format!("{}/settings/{}.container", self.wishes.data_folder, container.name))),
-            has_hostname: !container.id.starts_with(&container.hostname) && !references.contains_key("NetworkMode"),
-            references,
-            needs: container.namespace_owners().chain(lenders.map(|(lender, _)| lender)).map(name_of).collect(),
-            after: siblings.iter().filter(is_dependency).map(|other| other.name.clone()).collect(),
-            lacks_dependency: container
-                .dependencies()
-                .any(|(service, _)| siblings.iter().all(|it| it.service != service)),
-            networks: endpoints(self.docker, container),
-            needs_gpu: container.needs_gpu(),
-            ports: Vec::new(),
-            reachable_ports: Vec::new(),
-            published: container.published(),
-            called_ports: Default::default(),
-            devices: container.devices.iter().map(|device| device.path.clone()).collect(),
-        }
+    catalog::Container {
+        name: container.name.clone(),
+        service: container.service.clone(),
+        number: container.number.clone(),
+        image: container.image.clone(),
+        image_id: container.image_id.clone(),
+        runs: container.is_running(),
+        was_unwell: container.is_running() && container.health != "starting" && Health::of(container) != Health::Well,
+        has_database: false,
+        settings: Some(Stored::at(format!("{folder}/settings/{}.container", container.name))),
+        has_hostname: !container.id.starts_with(&container.hostname) && !references.contains_key("NetworkMode"),
+        references,
+        needs: container.namespace_owners().chain(lenders.map(|(lender, _)| lender)).map(name_of).collect(),
+        after: siblings.iter().filter(is_dependency).map(|other| other.name.clone()).collect(),
+        lacks_dependency: container.dependencies().any(|(service, _)| siblings.iter().all(|it| it.service != service)),
+        networks: endpoints(docker, container),
+        needs_gpu: container.needs_gpu(),
+        ports: Vec::new(),
+        reachable_ports: Vec::new(),
+        published: container.published(),
+        called_ports: Default::default(),
+        devices: container.devices.iter().map(|device| device.path.clone()).collect(),
+    }
+}
+
+/// Returns the name of a container's stack.
+pub(crate) fn stack_of(docker: &Docker, container: &Container) -> String {
+    let is_taken = docker.containers.iter().any(|other| other.project == container.name);
+    match (container.project.is_empty(), is_taken) {
+        (false, _) => container.project.clone(),
+        (true, false) => container.name.clone(),
+        (true, true) => format!("{}.container", container.name),
     }
 }
 

@@ -1,0 +1,235 @@
+//! The backups of a folder, for `backup`, `snapshots` and `restore`. A plugin reads them, and names the steps of a restore.
+
+mod listing;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use runbook_language::plan::{Repository, is_repository_input};
+use runbook_model::event::StepOutcome;
+use runbook_model::manifest::Action;
+use serde_json::{Value, json};
+
+use crate::error::{ControllerError, ErrorKind};
+use crate::frontend::Frontend;
+use crate::inputs::InputValues;
+use crate::known_inputs::known_inputs;
+use crate::load::{self, FileCheck};
+use crate::session::{self, Session, SessionRequest, StepSelection};
+use crate::setup::{self, Setup, SetupBuilder};
+use crate::status;
+use crate::steps::walk;
+
+pub use listing::{BackupEntry, BackupListing, BackupQuery, ListedNight, Recipe};
+
+/// A runbook that saves, or in a folder without one, that restores.
+struct BackupRunbook {
+    file: PathBuf,
+    session: Session,
+    values: InputValues,
+    saves: bool,
+}
+
+/// A repository, with the inputs that open it on each of its hosts.
+struct Source {
+    name: String,
+    runbook: usize,
+    hosts: BTreeMap<String, Value>,
+}
+
+/// The repositories of a folder, with their secrets.
+pub struct Backups {
+    runbooks: Vec<BackupRunbook>,
+    sources: Vec<Source>,
+    /// A sentence for each runbook that can't be used.
+    pub failures: Vec<String>,
+}
+
+fn has_backups(action: &Action) -> bool {
+    action.backup_at.is_some() && action.protects.is_some()
+}
+
+impl Backups {
+    /// Finds them. `other` is the name of a second copy, or an address, to use in place of the usual repository.
+    pub async fn of(folder: &Path, other: Option<&str>, frontend: &Frontend) -> Result<Self, ControllerError> {
+        let (mut found, mut included) = (Vec::new(), BTreeSet::new());
+        let mut all = Self { runbooks: Vec::new(), sources: Vec::new(), failures: Vec::new() };
+        for (file, values) in status::usual_inputs(folder)? {
+            let (loaded, mut kinds) = (load::load(&file, FileCheck::Skip, frontend)?, BTreeSet::new());
+            walk(&loaded.runbook, &mut |step| {
+                kinds.extend(loaded.catalog.action_of(&step.uses).filter(|it| has_backups(it)).map(status::saves))
+            });
+            let levels = loaded.runbook.with_includes().into_iter().filter(|it| it.file != loaded.runbook.file);
+            included.extend(levels.filter_map(|it| Path::new(&it.file).canonicalize().ok()));
+            found.extend(kinds.last().map(|saves| (file, values, loaded, *saves)));
+        }
+        for (file, mut values, loaded, saves) in
+            found.into_iter().filter(|it| !it.0.canonicalize().is_ok_and(|it| included.contains(&it)))
+        {
+            let (declared, inputs) = (&loaded.runbook.repositories, &loaded.runbook.inputs);
+            if let Some(other) = other {
+                let Some(input) = inputs.iter().find(|it| is_repository_input(&it.name)) else { continue };
+                let usual = values
+                    .given
+                    .get(&input.name)
+                    .map(String::as_str)
+                    .or(input.default.as_ref().and_then(Value::as_str));
+                let first =
+                    |name| Repository::find(declared, name).map(|it| it.copy_of.clone().unwrap_or(it.name.clone()));
+                if first(other).is_some_and(|it| Some(it) != usual.and_then(first)) {
+                    continue;
+                }
+                values.given.insert(input.name.clone(), other.to_owned());
+            }
+            match session::prepare_loaded(loaded, &values, StepSelection::default(), &file, frontend).await {
+                Ok(session) => all.add(BackupRunbook { file, session, values, saves }),
+                Err(error) if error.kind == ErrorKind::Cancelled => return Err(error),
+                Err(error) => all.failures.push(error.message),
+            }
+        }
+        match (all.runbooks.is_empty(), all.failures.first()) {
+            (false, _) => Ok(all),
+            (true, Some(why)) => Err(ControllerError::invalid(why.clone())),
+            (true, None) => Err(ControllerError::usage("no runbook in this folder makes a backup")
+                .hint("go to the folder in which you ran `runbook init`. If that is lost: runbook recover REPOSITORY")),
+        }
+    }
+
+    fn add(&mut self, mut runbook: BackupRunbook) {
+        for (name, (_, hosts)) in status::uses(&runbook.session, has_backups) {
+            self.sources.push(Source { name, runbook: self.runbooks.len(), hosts });
+        }
+        runbook.values.secrets.clone_from(&runbook.session.secrets.0);
+        self.runbooks.push(runbook);
+    }
+
+    /// Asks each repository, through the first of its hosts that answers.
+    pub async fn list(&self, query: &BackupQuery, frontend: &Frontend) -> Result<BackupListing, ControllerError> {
+        let (mut all, mut asked) =
+            (BackupListing { failures: self.failures.clone(), ..Default::default() }, BTreeSet::new());
+        for source in self.sources.iter().filter(|it| asked.insert(&it.name)) {
+            let (session, mut result) =
+                (&self.runbooks[source.runbook].session, Err((StepOutcome::Failed, String::new())));
+            for host in &source.hosts {
+                result = setup::ask(session, host, ("repository/nights", &json!(query)), frontend).await?;
+                if !matches!(result, Err((StepOutcome::Unreachable, _))) {
+                    break;
+                }
+            }
+            match result {
+                Ok(own) => all.add(own, &source.name),
+                Err((_, why)) if self.sources.len() == 1 => all.failures.push(why),
+                Err((_, why)) => all.failures.push(format!("{}: {why}", source.name)),
+            }
+        }
+        Ok(all)
+    }
+
+    /// Finds the one thing that a query means, and the way to restore it.
+    pub async fn find(&self, query: &BackupQuery, frontend: &Frontend) -> Result<Recipe, ControllerError> {
+        let BackupListing { mut recipes, notes, failures, .. } =
+            self.list(&BackupQuery { restore: true, ..query.clone() }, frontend).await?;
+        let names = Vec::from_iter(recipes.iter().map(|it| it.what.clone())).join(", ");
+        match (recipes.pop(), recipes.is_empty()) {
+            (Some(_), false) => Err(ControllerError::usage(format!("{} can mean {names}: name one", query.what))),
+            (Some(it), true) if failures.is_empty() || it.what == query.what => Ok(it),
+            (Some(_), true) => {
+                Err(ControllerError::failed(failures.join("\n")).hint(format!("if you mean {names}, name that")))
+            }
+            (None, _) if !failures.is_empty() => Err(ControllerError::failed(failures.join("\n"))),
+            (None, _) => Err(notes
+                .iter()
+                .fold(ControllerError::failed(format!("no such backup has {}", query.what)), ControllerError::hint)),
+        }
+    }
+
+    /// Returns the source, the host and the inputs of the step that makes a recipe's backup.
+    fn origin(&self, recipe: &Recipe, on: Option<&str>) -> Result<(&Source, String, Value), ControllerError> {
+        let (mut named, mut possible) = (Vec::new(), Vec::new());
+        for source in self.sources.iter().filter(|it| it.name == recipe.source) {
+            let session = &self.runbooks[source.runbook].session;
+            walk(&session.runbook, &mut |step| {
+                let Some(action) = session.catalog.action_of(&step.uses).filter(|it| has_backups(it)) else { return };
+                let inputs = known_inputs(step, action, Some(&session.scope()));
+                for host in
+                    step.hosts().into_iter().filter(|it| source.hosts.contains_key(it) && on.is_none_or(|on| on == it))
+                {
+                    let is_named = inputs["name"].as_str().unwrap_or(&host) == recipe.name;
+                    // The backup of a host that has left the inventory must not land on another one unasked.
+                    let is_possible = on.is_some() || recipe.recovery.is_some() || step.for_each.is_some();
+                    if is_named || is_possible {
+                        if is_named { &mut named } else { &mut possible }.push((source, host, inputs.clone()));
+                    }
+                }
+            });
+        }
+        let mut all = if named.is_empty() { possible } else { named };
+        all.dedup_by(|a, b| a.1 == b.1 || recipe.recovery.is_some());
+        all.pop().filter(|_| all.is_empty()).ok_or_else(|| {
+            ControllerError::usage(format!("it isn't clear which host gets {}", recipe.what))
+                .hint("name one that saves into this repository: --on HOST")
+        })
+    }
+
+    /// Prepares the run of a recipe. `on` names another host than the saved one.
+    pub async fn restore(
+        &self,
+        recipe: &Recipe,
+        on: Option<&str>,
+        frontend: &Frontend,
+    ) -> Result<Setup, ControllerError> {
+        let (source, host, saved_with) = self.origin(recipe, on)?;
+        let (runbook, login) = (&self.runbooks[source.runbook], &source.hosts[&host]);
+        if let Some(name) = &recipe.recovery {
+            let (file, mut vars) =
+                (runbook.file.with_file_name(format!("{name}.toml")), Vec::from_iter(recipe.vars.clone()));
+            if !file.exists() {
+                return Err(ControllerError::usage(format!("there is no {name}.toml"))
+                    .hint(format!("runbook new --from {name}")));
+            }
+            vars.extend(login["repository"].as_str().map(|it| ("repository".to_owned(), it.to_owned())));
+            let request = SessionRequest { file, vars, ..SessionRequest::default() };
+            return Ok(Setup { session: session::prepare(&request, frontend).await?, file: request.file });
+        }
+        let (mut builder, mut before) = (SetupBuilder::new(&runbook.session), String::new());
+        builder.become_root_on(&host);
+        for step in &recipe.steps {
+            let mut with = builder.with_login(login, &step.with);
+            with.extend(step.inherits.iter().filter_map(|it| Some((it.clone(), builder.value(saved_with.get(it)?)))));
+            for name in &step.takes {
+                builder.set("trusted", true.into());
+                with.insert(name.clone(), format!("{{{{ steps.{before}.outputs.{name} }}}}").into());
+            }
+            before = builder.step(&step.id, &step.uses, &host, with);
+            builder.set("timeout", "24h".into());
+        }
+        // A resume reads the file again, so each restore has its own.
+        builder.finish(&format!("restore-{:06x}", rand::random::<u32>() >> 8), frontend).await
+    }
+
+    /// Prepares the runs that save now, and remove nothing: of all, or of the host that has a recipe's item.
+    pub async fn save(
+        &self,
+        of: Option<&Recipe>,
+        accept: &[String],
+        frontend: &Frontend,
+    ) -> Result<Vec<Setup>, ControllerError> {
+        let (origin, mut runs) = (of.and_then(|it| self.origin(it, None).ok()), Vec::new());
+        let is_meant = |at: usize| origin.as_ref().is_none_or(|it| it.0.runbook == at);
+        for (_, BackupRunbook { file, values, .. }) in
+            self.runbooks.iter().enumerate().filter(|(at, it)| it.saves && is_meant(*at))
+        {
+            let (loaded, mut values) = (load::load(file, FileCheck::Exists, frontend)?, values.clone());
+            let wishes =
+                [("keep", Some(String::new())), ("accept", (!accept.is_empty()).then(|| json!(accept).to_string()))];
+            let known = wishes.into_iter().filter(|(name, _)| loaded.runbook.inputs.iter().any(|it| it.name == *name));
+            values.given.extend(known.filter_map(|(name, value)| Some((name.to_owned(), value?))));
+            let session = session::prepare_loaded(loaded, &values, StepSelection::default(), file, frontend).await?;
+            runs.push(Setup {
+                session: origin.iter().fold(session, |session, it| session.only_on(&it.1)),
+                file: file.clone(),
+            });
+        }
+        if runs.is_empty() { Err(ControllerError::usage("no runbook in this folder makes a backup")) } else { Ok(runs) }
+    }
+}

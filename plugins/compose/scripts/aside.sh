@@ -1,0 +1,96 @@
+# Moves present data aside for those of a backup, and back again. Each function can be repeated after a power cut.
+# shellcheck disable=SC2154 # jobs.sh sets $notes and $scratch.
+
+look_stages() { for stage in prepared finished; do [ ! -e "$1/$stage" ] || echo $stage; done; }
+
+# Prints the number of files that have changed since a time: SECONDS PATH PATTERN...
+look_changed_since() {
+  since=$1
+  shift
+  if [ -d "$1" ]; then find_in "$@" -- -type f -newerct "@$since" -printf .; else find "$1" -newerct "@$since" -printf .; fi | wc -c
+}
+
+look_mount_settings() { docker container inspect --format '{{json .HostConfig.Mounts}}' "$1"; }
+
+# Ends the job unless a marker is there.
+only_after() { [ -e "$1" ] || exit 0; }
+
+# keep_settings FOLDER CONTAINER...
+keep_settings() {
+  folder=$1/settings
+  shift
+  make_private_folder "$folder"
+  for name; do
+    docker container inspect --format '{{json .Config}}{{println}}{{json .HostConfig}}' "$name" > "$folder/$name.container"
+  done
+}
+
+remove_tag() { ! docker image inspect "$1" > /dev/null 2>&1 || docker image rm --no-prune "$1" > /dev/null; }
+
+# move_tree FROM TO KEPT...: renames, except for the kept paths. A file that is in the way gets a number.
+move_tree() (
+  from=$1 to=$2 stays=
+  shift 2
+  exists "$from" || return 0
+  case ${from##*/} in lost+found | .runbook-*) return 0 ;; esac
+  for kept; do
+    case $kept in "$from") return 0 ;; "$from"/*) stays=yes ;; esac
+  done
+  ! is_disk "$from" || stays=yes
+  mkdir -p "${to%/*}/"
+  if [ -d "$from" ] && [ ! -L "$from" ] && [ ! -L "$to" ]; then
+    if is_empty "$from" && [ -d "$to" ]; then return 0; fi
+    if [ -n "$stays" ] || { [ -d "$to" ] && ! rmdir "$to" 2> /dev/null; }; then
+      mkdir -p "$to"
+      copy_owner_and_mode "$from" "$to"
+      for entry in "$from"/* "$from"/.[!.]* "$from"/..?*; do move_tree "$entry" "$to/${entry##*/}" "$@"; done
+      [ -n "$stays" ] || rmdir "$from" 2> /dev/null || :
+      return
+    fi
+  fi
+  mv -T --backup=numbered "$from" "$to"
+)
+
+# Moves the logs of an SQLite database along with it.
+move_with_logs() {
+  [ -d "$1" ] || for log in -wal -shm -journal; do [ ! -f "$1$log" ] || move_tree "$1$log" "$2$log"; done
+  move_tree "$@"
+}
+
+# swap_in NEW PATH OLD MARKER KEPT...: moves what PATH has to OLD, and NEW into its place. MARKER is made in between.
+swap_in() {
+  new=$1 place=$2 old=$3 marker=$4
+  shift 4
+  # After a power cut, an application may have made files where the old ones were.
+  [ -e "$marker" ] || { exists "$old" && [ $# = 0 ] && ! is_disk "$place"; } || move_with_logs "$place" "$old" "$@"
+  note_reached "$place" "$marker"
+  move_with_logs "$new" "$place"
+  flush_disk_of "$place"
+}
+
+# The opposite, however far that has got.
+swap_back() {
+  new=$1 place=$2 old=$3 marker=$4
+  shift 4
+  if [ -e "$marker" ]; then move_with_logs "$place" "$new" "$@"; flush_disk_of "$place"; rm "$marker"; sync "${marker%/*}"; fi
+  move_with_logs "$old" "$place"
+  [ ! -d "${place%/*}/" ] || flush_disk_of "$place"
+}
+
+# Fails unless a fetched path is there, with no link on the way to it: PATH NAME
+check_arrived() {
+  if ! exists "$1" || [ "$(realpath -e -- "${1%/*}")" != "${1%/*}" ]; then fail "that night doesn't have $2"; fi
+}
+
+# Puts something that was stored apart into the fetched tree: FROM TO
+graft_onto() {
+  [ "$(realpath -m -- "${2%/*}")" = "${2%/*}" ] || fail "the backup has a link on the way to $2"
+  mkdir -p "${2%/*}"
+  rm -rf "$2"
+  mv -T "$1" "$2"
+}
+
+# Makes a missing folder, which only the user who has logged in can read.
+make_own_folder() { [ -d "$1" ] || { make_private_folder "$1"; chown "${SUDO_UID:-0}" "$1"; }; }
+
+say_note() { echo "note: $1"; }

@@ -1,0 +1,315 @@
+//! `nights`: finds what a person names in the backups of any kind, and lists it, or says how it comes back.
+
+pub(crate) mod contents;
+mod dates;
+mod listing;
+mod recipe;
+
+use std::collections::BTreeMap;
+
+use runbook_backup_core::claim::SUSPECT_TAG;
+use runbook_backup_core::jobs::Job;
+use runbook_backup_core::paths::{file_name, literal, parent};
+use runbook_backup_core::repository::Repository;
+use runbook_backup_core::snapshots::{INCOMPLETE_TAG, Snapshot, Snapshots};
+use runbook_backup_core::time;
+use runbook_backup_core::words::{list, size};
+use runbook_sdk::prelude::*;
+
+use self::contents::{Contents, Item, ItemKind, claim_of, each, text};
+use self::listing::{Entry, Night};
+use self::recipe::Recipe;
+use crate::store::{Login, Store, backups};
+
+/// The most entries of a folder that are listed.
+const MAX_ENTRIES: usize = 2000;
+
+/// The `with` of `nights`.
+#[derive(Input)]
+pub(crate) struct Wanted {
+    #[input(flatten)]
+    login: Login,
+    /// A stack, volume, PVC, database or path, perhaps behind the name of its backup and a colon. Empty means all.
+    #[input(default = "")]
+    what: String,
+    /// A night, such as "yesterday", "tuesday", a date or an id. With one, its contents are listed.
+    #[input(default = "")]
+    night: String,
+    /// Returns the steps of a restore instead of a list. By default, it's of the last good night that has the item.
+    #[input(default = false)]
+    restore: bool,
+    /// Restores beside the present data.
+    #[input(default = false)]
+    beside: bool,
+    /// Restores into this folder.
+    #[input(default = "", pattern = "^(/.*)?$")]
+    to: String,
+    /// Paths and volumes of a stack that stay as they are.
+    #[input(default)]
+    keep: Vec<String>,
+    /// Takes a night although it's suspect or incomplete.
+    #[input(default = false)]
+    accept: bool,
+}
+
+/// The outputs of `nights`.
+#[derive(Default, Output)]
+pub(crate) struct Answer {
+    /// The nights of each backup, the oldest first.
+    nights: Vec<Night>,
+    /// The contents of one night.
+    entries: Vec<Entry>,
+    /// The suspect items of that night, by the names that `accept` of a backup takes.
+    suspects: Vec<String>,
+    /// A restore for each item that `what` can mean.
+    recipes: Vec<Recipe>,
+    /// Sentences for the person, such as the names that there are.
+    notes: Vec<String>,
+}
+
+/// An item in a night.
+struct Found<'s> {
+    night: &'s Snapshot,
+    contents: Contents,
+    item: Item,
+    /// The path that is meant, which may be inside the item.
+    path: String,
+}
+
+impl Found<'_> {
+    fn address(&self) -> String {
+        format!("{}:{}{}", self.night.host, self.item.name, self.path.strip_prefix(&self.item.path).unwrap_or_default())
+    }
+
+    fn has_files(&self) -> bool {
+        !matches!(self.item.kind, ItemKind::Stack | ItemKind::Database)
+    }
+}
+
+/// The nights of one backup, the oldest first.
+struct Series<'s> {
+    store: &'s Store<'s>,
+    all: &'s Snapshots,
+    nights: Vec<&'s Snapshot>,
+    what: &'s str,
+}
+
+pub(crate) fn converge(wanted: Wanted) -> Result<Answer> {
+    let machine = Machine::target("host")?;
+    let store = wanted.login.open(&machine)?;
+    let [listed] = store.0.site.look_at([Repository::snapshots_job()])?;
+    let (all, mut by_name) = (store.0.snapshots(&listed)?, BTreeMap::<&str, Vec<_>>::new());
+    backups(&all).filter(|it| !it.has_tag("compose-part")).for_each(|it| by_name.entry(&it.host).or_default().push(it));
+    let (only, what) = match wanted.what.trim().split_once(':') {
+        Some((name, what)) if !name.contains('/') && !what.starts_with("//") => (Some(name), what),
+        _ => (None, wanted.what.trim()),
+    };
+    let what = if what == "/" { "" } else { what.trim_end_matches('/') };
+
+    let mut answer = Answer::default();
+    for (name, nights) in by_name.into_iter().filter(|(name, _)| only.is_none_or(|it| it == *name)) {
+        let claim = nights.last().and_then(|it| claim_of(it));
+        let is_other_claim = claim.as_ref().is_some_and(|it| !runbook_backup_core::paths::is_in(what, it));
+        let is_whole = what.is_empty() || what == name && !wanted.restore && only.is_none();
+        let series = Series { store: &store, all: &all, nights, what: if is_whole { "" } else { what } };
+        if is_whole && wanted.night.is_empty() && !wanted.restore {
+            answer.nights.extend(listing::rows(&series.nights, &all, None));
+        } else if name.starts_with("datastore_") {
+            answer.notes.push(format!("{name} only comes back with its cluster's recovery"));
+        } else if is_other_claim && !is_whole {
+            answer.notes.push(format!("there is the PVC {}", claim.unwrap_or_default()));
+        } else {
+            series.answer(&wanted, &mut answer)?;
+        }
+    }
+    Ok(answer)
+}
+
+impl<'s> Series<'s> {
+    fn answer(&self, wanted: &Wanted, answer: &mut Answer) -> Result<()> {
+        let (name, mut meant) = (&self.nights[0].host, Vec::new());
+        for night in &self.nights {
+            meant.extend(dates::is_meant(night, &wanted.night, time::now())?.then_some(*night));
+        }
+        let Some(last) = meant.last() else {
+            let times = list(self.nights.iter().rev().take(3).map(|it| dates::with_weekday(it)));
+            answer.notes.push(format!("{name} has no backup of {}. Its last ones are of {times}", wanted.night));
+            return Ok(());
+        };
+        let contents = Contents::read(self.store, last)?;
+        if self.what.is_empty() {
+            list_night(last, &contents, answer);
+            return Ok(());
+        }
+        let names = list(
+            contents
+                .items
+                .iter()
+                .filter(|it| matches!(it.kind, ItemKind::Stack | ItemKind::Path) && !it.path.ends_with("/_data"))
+                .map(|it| &it.name),
+        );
+        let Some(found) = self.find(last, contents)? else {
+            answer.notes.push(format!("on {}, {name} had {names}", last.minute()));
+            return Ok(());
+        };
+        match (wanted.restore, wanted.night.is_empty()) {
+            (true, _) => answer.recipes.push(self.choose(found, &meant, wanted)?.recipe(wanted)?),
+            (false, true) => answer.nights.extend(self.history(&found)?),
+            (false, false) => self.list_folder(&found, answer)?,
+        }
+        Ok(())
+    }
+
+    fn find(&self, night: &'s Snapshot, contents: Contents) -> Result<Option<Found<'s>>> {
+        let mut all = contents.find(self.what);
+        ensure!(all.len() < 2, "{} can mean {}: name one", self.what, list(all.iter().map(|it| &it.0.name)));
+        Ok(all.pop().map(|(item, path)| Found { night, contents, item, path }))
+    }
+
+    /// Returns the last of the nights that has a good copy. `last` is the item in the very last one.
+    fn choose(&self, last: Found<'s>, meant: &[&'s Snapshot], wanted: &Wanted) -> Result<Found<'s>> {
+        let is_suspect = last.night.has_tag(SUSPECT_TAG)
+            && (last.contents.catalog.is_null() || !last.contents.suspects(&last.item, &last.path).is_empty());
+        let is_good = wanted.accept || !is_suspect && !last.night.has_tag(INCOMPLETE_TAG);
+        let is_part = last.path != last.item.path;
+        if is_good && (!is_part || !self.nodes(&last)?.is_empty()) {
+            return Ok(last);
+        }
+        let versions = if is_part { Some(self.versions(&last)?) } else { None };
+        let has_it = |night: &&&Snapshot| versions.as_ref().is_none_or(|all| all.contains_key(&*night.id));
+        let what = self.what;
+        if let Some(night) = meant.iter().filter(has_it).rfind(|it| wanted.accept || !it.may_lack_data()) {
+            let found = self.find(night, Contents::read(self.store, night)?)?;
+            return found.context(format!(
+                "the last good backup, of {}, doesn't have {what}: `--accept` takes a later one",
+                night.minute()
+            ));
+        }
+        if let Some(night) = meant.iter().rfind(has_it) {
+            fail!(
+                "the backup of {} is suspect or incomplete. Choose another from `runbook snapshots`, or add `--accept`",
+                night.minute()
+            );
+        }
+        match self.nights.iter().rfind(has_it) {
+            Some(night) => {
+                fail!("that night doesn't have {what}. The last one that does is {} ({:.8})", night.minute(), night.id)
+            }
+            // A file that was made during the backup is only among its changes, which can't be listed.
+            None if is_good && self.all.changes_during(last.night).is_some_and(|it| !it.has_tag("quiet")) => Ok(last),
+            None => fail!("no night has {what}: `runbook snapshots FOLDER NIGHT` lists a folder"),
+        }
+    }
+
+    /// Returns restic's descriptions of a path and of its entries.
+    fn nodes(&self, found: &Found<'_>) -> Result<Vec<Value>> {
+        let (snapshot, path) = found.contents.stored(found.night, &found.path);
+        let snapshot = self.all.find(&snapshot).context("a part of that night is gone")?;
+        let [listed] = self.store.0.site.look_at([Job::of("look_entries", [&snapshot.id, &path])])?;
+        Ok(listed
+            .json::<Value>()?
+            .into_iter()
+            .filter(|it| runbook_backup_core::paths::is_in(text(it, "/path"), &path))
+            .collect())
+    }
+
+    /// Returns the size and the time of a file, by the id of each night that has it.
+    fn versions(&self, found: &Found<'_>) -> Result<BTreeMap<&'s str, (String, String)>> {
+        let (snapshot, path) = found.contents.stored(found.night, &found.path);
+        let hosts = self.all.find(&snapshot).into_iter().chain([found.night]).map(|it| format!("--host={}", it.host));
+        let mut versions = BTreeMap::new();
+        for line in self.store.0.site.lines(Job::of("look_versions", [&path, &literal(&path)]).args(hosts))? {
+            let [id, bytes, date, time] = Vec::from_iter(line.split(' '))[..] else { fail!("restic says {line:?}") };
+            let Some(holder) = self.all.find(id) else { continue };
+            // A stack that is stopped for its copy has a snapshot of its own, just before its night.
+            let own = self.nights.iter().find(|it| it.id == holder.id);
+            let night = own.or_else(|| {
+                self.nights
+                    .iter()
+                    .find(|it| it.needs().map_or(it.time >= holder.time, |all| all.iter().any(|id| holder.is(id))))
+            });
+            versions.extend(
+                night.map(|it| (&*it.id, (bytes.parse().map(size).unwrap_or_default(), format!("{date} {time}")))),
+            );
+        }
+        Ok(versions)
+    }
+
+    /// Lists the nights of an item. For a file, these are the last ones with each of its versions.
+    fn history(&self, found: &Found<'_>) -> Result<Vec<Night>> {
+        let rows =
+            listing::rows(&self.nights, self.all, (found.item.kind == ItemKind::Stack).then_some(&found.item.name));
+        if found.path == found.item.path {
+            return Ok(rows);
+        }
+        let (versions, mut kept) = (self.versions(found)?, Vec::new());
+        for (at, mut row) in rows.into_iter().enumerate() {
+            let Some(own) = versions.get(&*self.nights[at].id) else { continue };
+            let next = self.nights.get(at + 1).map(|it| versions.get(&*it.id));
+            if next != Some(Some(own)) || own.0.is_empty() {
+                let end = if next == Some(None) { "; gone afterwards" } else { "" };
+                (row.size, row.change) = (own.0.clone(), format!("written {:.16}{end}", own.1));
+                kept.push(row);
+            }
+        }
+        Ok(kept)
+    }
+
+    fn list_folder(&self, found: &Found<'_>, answer: &mut Answer) -> Result<()> {
+        let (address, mut entries) = (found.address(), BTreeMap::new());
+        if !found.has_files() {
+            list_night(found.night, &found.contents, answer);
+            return Ok(());
+        }
+        let nodes = self.nodes(found)?;
+        answer
+            .notes
+            .extend((nodes.len() > MAX_ENTRIES).then(|| format!("only the first {MAX_ENTRIES} entries are listed")));
+        let about = |node: &Value| match node["size"].as_u64().filter(|_| node["type"] == "file") {
+            Some(bytes) => format!("{}, {:.16}", size(bytes), text(node, "/mtime").replace('T', " ")),
+            None => text(node, "/type").replace("dir", "folder"),
+        };
+        if let [only] = &nodes[..] {
+            answer.entries.push(Entry {
+                name: file_name(self.what).to_owned(),
+                what: address.clone(),
+                about: about(only),
+                is_folder: false,
+            });
+        }
+        let inner = each(&found.contents.catalog, "places").filter(|it| parent(text(it, "/path")) == found.path);
+        entries.extend(inner.map(|it| (file_name(text(it, "/path")), text(it, "/kind").to_owned())));
+        entries.extend(nodes.iter().skip(1).map(|it| (text(it, "/name"), about(it))));
+        let entry = |(name, about): (&str, String)| Entry {
+            name: name.to_owned(),
+            what: format!("{address}/{name}"),
+            is_folder: about == "folder",
+            about,
+        };
+        answer.entries.extend(entries.into_iter().map(entry));
+        Ok(())
+    }
+}
+
+fn list_night(night: &Snapshot, contents: &Contents, answer: &mut Answer) {
+    let is_volume = |path: &str| contents.items.iter().any(|it| it.kind == ItemKind::Volume && it.path == path);
+    for item in contents.items.iter().filter(|it| it.kind != ItemKind::Path || !is_volume(&it.path)) {
+        let stacks = each(&contents.catalog, "stacks").filter(|it| it["name"] == *item.name);
+        let about = match item.kind {
+            ItemKind::Stack => format!(
+                "stack: {}",
+                list(stacks.flat_map(|it| each(it, "images")).map(|it| file_name(text(it, "/name"))))
+            ),
+            ItemKind::Claim => "PVC".to_owned(),
+            kind => format!("{kind:?}").to_lowercase(),
+        };
+        let (what, is_folder) =
+            (format!("{}:{}", night.host, item.name), !matches!(item.kind, ItemKind::Stack | ItemKind::Database));
+        answer.entries.push(Entry { name: what.clone(), what, about, is_folder });
+    }
+    for (name, record) in contents.catalog["ledger"]["items"].as_object().into_iter().flatten() {
+        answer.suspects.extend(record["suspect"].is_string().then(|| name.clone()));
+        answer.notes.extend(record["suspect"].as_str().map(|why| format!("{name} {why}")));
+    }
+    answer.suspects.extend(claim_of(night).filter(|_| night.has_tag(SUSPECT_TAG)));
+}
