@@ -56,6 +56,11 @@ fn the_second_copy_outlives_a_host_that_deletes_all_that_it_can_reach() {
     env.run(&["status", "--refresh"]).code(10).stdout_has("\n  runbook init --access");
     env.run(&["init", "--access"]).ok();
 
+    sh(pi, &format!("chmod 400 {COPY}/data/*/*; chown root: {COPY}/data"));
+    env.run(&["status", "--refresh"]).code(10);
+    job(&house, "repository-copy", true);
+    env.run(&["status", "--refresh"]).ok();
+
     // Each copy mends the other, although the original has changed.
     docker.sudo("head -c 3M /dev/urandom > /srv/photos/data/cat");
     let (first, repair) = (format!("/home/{LOGIN_FREE}/restic"), ["--var", "repair=true", "--yes"]);

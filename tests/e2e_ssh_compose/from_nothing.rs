@@ -4,7 +4,7 @@ use runbook_tests::{LOGIN_FREE, Outcome, TestEnv};
 
 use crate::evening::sh;
 use crate::house::PASSWORD;
-use crate::lives::home::{CHECK, COPY, FIRST, Home, PULL, SAVE};
+use crate::lives::home::{CHECK, COPY, FIRST, Home, PROVE, PULL, SAVE};
 
 /// Returns a home whose `nas` is lost, with the digest of its data, and the arguments that its sheet has for the copy.
 fn lost_home() -> (Home, String, Vec<String>) {
@@ -41,7 +41,7 @@ fn the_sheet_and_the_password_bring_a_home_back_from_its_second_copy() {
     out.ok().stdout_has("recovered, saved and scheduled");
     assert_eq!(home.sh("digest notes"), saved);
     home.sh("use notes 2");
-    [SAVE, CHECK, PULL].into_iter().for_each(|name| drop(home.job(name, true)));
+    [SAVE, CHECK, PULL, PROVE].into_iter().for_each(|name| drop(home.job(name, true)));
     assert!(home.restic(COPY, "find version-notes-2").contains("/srv/notes"));
     laptop.run(&["status", "--refresh"]).ok().stdout_has("All is well");
 }

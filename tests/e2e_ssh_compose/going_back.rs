@@ -115,6 +115,10 @@ fn a_power_cut_on_the_way_back_loses_neither_state() {
         if resumes {
             let out = house.env.run(&["resume"]).ok();
             assert_eq!(state(&docker), old, "{moment}: {out}");
+        } else {
+            house.env.run(&["undo"]).code(5);
+            let run = house.env.last_run().file_name().unwrap_or_default().to_string_lossy().into_owned();
+            house.env.run(&["resolve", &run, "set_aside", "--not-done", "--because", "it broke off"]).ok();
         }
         let out = house.env.run(&["undo"]).ok();
         assert_eq!(state(&docker), new, "{moment}: {out}");
@@ -191,4 +195,25 @@ fn a_file_is_restored_in_a_browser() {
     }
     browser.sees("succeeded: 1 steps, 1 changed");
     assert_eq!(docker.sudo(SUMS), saved);
+}
+
+#[test]
+fn a_runbook_of_ones_own_gets_the_commands_too() {
+    let house = House::new();
+    let (env, docker) = (&house.env, start_photos(&house));
+    env.other(&["sh", "-c", "rm compose-*"]).ok();
+    env.write("key", PASSWORD);
+    env.write(
+        "own.toml",
+        "schema = 1\nname = 'own'\ninventory = 'hosts.toml'\ninputs.key = { type = 'secret', from.file = 'key' }\n\
+         [[step]]\nid = 'save'\nuses = 'backup/save'\non = 'nas'\n\
+         with = { repository = '/mnt/backup/restic', password = '{{ inputs.key }}', name = 'pictures', paths = ['/srv/photos'], \
+         stop_containers = ['photos-app-1'] }\n",
+    );
+    env.run(&["backup"]).ok();
+    let saved = docker.sudo(&format!("{SUMS}; echo spoiled > cat"));
+    env.run(&["restore", "/srv/photos/data/cat", "--yes"]).ok();
+    assert_eq!(docker.sudo(SUMS), saved);
+    env.run(&["undo"]).ok();
+    assert_eq!(docker.sudo("cat /srv/photos/data/cat"), "spoiled");
 }

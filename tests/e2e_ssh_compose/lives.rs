@@ -195,7 +195,7 @@ impl Life {
         self.day(&[], "");
         self.home.job(SAVE, true);
         assert!(self.home.job(CHECK, false).contains("make room"));
-        sh(self.home.vault(), "cat /dev/zero >> /srv/films || :");
+        sh(self.home.vault(), "for size in 1M 4k 4k; do dd if=/dev/zero bs=$size >> /srv/films || :; sync -f /; done");
         let saved = self.good.clone();
         self.day(&[], "");
         self.home.job(SAVE, false);

@@ -124,6 +124,15 @@ fn lost_snapshots_are_noticed_in_each_copy_and_two_histories_need_an_answer() {
         house.env.run(&["status", "--refresh", "--json"]).nowhere(complaint);
     }
 
+    docker.sudo("cd /mnt/backup; cp -a restic earlier");
+    night("lost");
+    pull(&[]).ok();
+    docker.sudo("rm /mnt/backup/restic/data/*/*");
+    house.env.run(&["status", "--refresh", "--json"]).code(10).stdout_has("can't be read");
+    docker.sudo("cd /mnt/backup; rm -r restic; mv earlier restic");
+    night("again");
+    pull(&[]).code(1).stderr_has("has lost the last backups of nas");
+
     docker.sudo("cd /mnt/backup; rm -r restic; mv empty restic");
     night("third");
     let saved = docker.sudo(SUMS);

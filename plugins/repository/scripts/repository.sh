@@ -8,6 +8,12 @@ look_size() {
   summary_number total_size
 }
 
+# Reads one small file. A large index may take too long, which says nothing: SNAPSHOT PATH
+look_sample() {
+  [ -d "$RESTIC_CACHE_DIR" ] || set -- --no-cache "$@"
+  timeout -s KILL 30 restic --no-lock dump "$@" > /dev/null || [ $? = 137 ]
+}
+
 # Prints `USER HOME` for each account, and for the scheduled jobs.
 list_homes() { getent passwd | awk -F : '{ print $1, $6 }'; echo root /var/lib/runbook-jobs/home; }
 
@@ -50,10 +56,8 @@ look_login() {
 # Lets a user's group read a repository. restic gives new files the group's rights of `config`: USER FOLDER
 share_folder() {
   group=$(id -g "$1" 2> /dev/null) || return 0
-  [ "$(stat -c '%g %a' "$2/config")" != "$group 440" ] || return 0
-  chgrp -R "$group" "$2/"
-  find "$2/" -type d -exec chmod 2750 {} + -o ! -name config -exec chmod 440 {} +
-  chmod 440 "$2/config"
+  find "$2/" ! -type l ! -gid "$group" -exec chgrp "$group" {} +
+  find "$2/" -type d ! -perm -2050 -exec chmod 2750 {} + -o -type f ! -perm -040 -exec chmod 440 {} +
 }
 
 create_anew() { restic init --copy-chunker-params > /dev/null; }

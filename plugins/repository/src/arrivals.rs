@@ -76,8 +76,14 @@ impl Arrivals {
     pub(crate) fn lost<'s>(&self, first: &Snapshots, copy: &'s Snapshots) -> Vec<&'s Snapshot> {
         let last =
             BTreeMap::from_iter(backups(first).filter(|it| is_night(it)).map(|it| (&it.host, it.number(NUMBER_TAG))));
-        let is_lost =
-            |it: &&Snapshot| last.get(&it.host).map_or(self.is_current(it), |last| *last < it.number(NUMBER_TAG));
+        // After a rollback, new nights get the numbers of the lost ones.
+        let new = BTreeSet::from_iter(missing(first, copy).into_iter().map(|it| (&it.host, it.number(NUMBER_TAG))));
+        let is_replaced = |it: &Snapshot| {
+            self.is_current(it) && new.contains(&(&it.host, it.number(NUMBER_TAG))) && !first.0.iter().any(|own| own.is(it.lasting_id()) || own.time == it.time)
+        };
+        let is_lost = |it: &&Snapshot| {
+            is_replaced(it) || last.get(&it.host).map_or(self.is_current(it), |last| *last < it.number(NUMBER_TAG))
+        };
         let changes = backups(first).filter(|it| first.was_cut_off(it)).filter_map(|it| copy.changes_during(it));
         backups(copy)
             .filter(|it| is_night(it))

@@ -1,8 +1,8 @@
 //! `look` and `check`: the state of a repository, and the reading of its data, one part after the other.
 
 use runbook_backup_core::jobs::Job;
-use runbook_backup_core::repository::{LEAST_ROOM, restic_error};
-use runbook_backup_core::snapshots::{Snapshot, Snapshots};
+use runbook_backup_core::repository::{LEAST_ROOM, data_folder, restic_error};
+use runbook_backup_core::snapshots::{Snapshot, Snapshots, TOTALS_TAG};
 use runbook_backup_core::words::{count, size};
 use runbook_sdk::prelude::*;
 
@@ -83,6 +83,12 @@ pub(crate) fn look(login: Login) -> Result<Health> {
     let machine = Machine::target("host")?;
     let store = login.open(&machine)?;
     let all = store.list()?;
+    // The list of snapshots is there without any of their data.
+    let has_manifest = |it: &&Snapshot| it.values(TOTALS_TAG).next().is_some() && !it.may_lack_data();
+    if let Some(night) = backups(&all).filter(has_manifest).last() {
+        let sample = Job::of("look_sample", [&night.id, &format!("{}/manifest", data_folder(&night.host))]);
+        store.0.site.lines(sample).context(format!("the last backup of {} can't be read", night.host))?;
+    }
     let size = recorded_size(&all).map_or_else(|| measure(&store, "30"), |size| Ok(Some(size)))?;
     Health::of(&store, &all, size)
 }

@@ -90,7 +90,8 @@ pub(crate) fn copy(Pull { login, other, reader, accept, must_be_protected }: Pul
     let lacking = missing(&first, &after).len();
     ensure!(
         lacking == 0,
-        "{} didn't arrive. The first repository may have been pruned meanwhile",
+        "{} didn't arrive. If the first repository was pruned meanwhile, the next pull mends that. Otherwise, the copy is \
+         damaged: run this runbook with `--var repair=true`",
         count(lacking, "snapshot")
     );
     let protection = protection::test(&login, &target, record(&first, CHECK), &reader)?;

@@ -5,13 +5,13 @@ mod dates;
 mod listing;
 mod recipe;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_backup_core::claim::SUSPECT_TAG;
 use runbook_backup_core::jobs::Job;
 use runbook_backup_core::paths::{file_name, literal, parent};
 use runbook_backup_core::repository::Repository;
-use runbook_backup_core::snapshots::{INCOMPLETE_TAG, Snapshot, Snapshots};
+use runbook_backup_core::snapshots::{INCOMPLETE_TAG, QUIET_TAG, Snapshot, Snapshots};
 use runbook_backup_core::time;
 use runbook_backup_core::words::{list, size};
 use runbook_sdk::prelude::*;
@@ -20,6 +20,9 @@ use self::contents::{Contents, Item, ItemKind, claim_of, each, text};
 use self::listing::{Entry, Night};
 use self::recipe::Recipe;
 use crate::store::{Login, Store, backups};
+
+/// The tag of a snapshot that is only a part of a Docker host's night.
+const PART_TAG: &str = "compose-part";
 
 /// The most entries of a folder that are listed.
 const MAX_ENTRIES: usize = 2000;
@@ -99,7 +102,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Answer> {
     let store = wanted.login.open(&machine)?;
     let [listed] = store.0.site.look_at([Repository::snapshots_job()])?;
     let (all, mut by_name) = (store.0.snapshots(&listed)?, BTreeMap::<&str, Vec<_>>::new());
-    backups(&all).filter(|it| !it.has_tag("compose-part")).for_each(|it| by_name.entry(&it.host).or_default().push(it));
+    backups(&all).filter(|it| !it.has_tag(PART_TAG)).for_each(|it| by_name.entry(&it.host).or_default().push(it));
     let (only, what) = match wanted.what.trim().split_once(':') {
         Some((name, what)) if !name.contains('/') && !what.starts_with("//") => (Some(name), what),
         _ => (None, wanted.what.trim()),
@@ -196,7 +199,7 @@ impl<'s> Series<'s> {
                 fail!("that night doesn't have {what}. The last one that does is {} ({:.8})", night.minute(), night.id)
             }
             // A file that was made during the backup is only among its changes, which can't be listed.
-            None if is_good && self.all.changes_during(last.night).is_some_and(|it| !it.has_tag("quiet")) => Ok(last),
+            None if is_good && self.all.changes_during(last.night).is_some_and(|it| !it.has_tag(QUIET_TAG)) => Ok(last),
             None => fail!("no night has {what}: `runbook snapshots FOLDER NIGHT` lists a folder"),
         }
     }
@@ -215,8 +218,9 @@ impl<'s> Series<'s> {
 
     /// Returns the size and the time of a file, by the id of each night that has it.
     fn versions(&self, found: &Found<'_>) -> Result<BTreeMap<&'s str, (String, String)>> {
-        let (snapshot, path) = found.contents.stored(found.night, &found.path);
-        let hosts = self.all.find(&snapshot).into_iter().chain([found.night]).map(|it| format!("--host={}", it.host));
+        let (path, name) = (found.contents.stored(found.night, &found.path).1, &found.night.host);
+        let is_part = |it: &&Snapshot| it.host.strip_prefix(&format!("{name}.")).is_some_and(|rest| it.has_tag(PART_TAG) && !rest.starts_with('_'));
+        let hosts = BTreeSet::from_iter(self.all.0.iter().filter(is_part).chain([found.night]).map(|it| format!("--host={}", it.host)));
         let mut versions = BTreeMap::new();
         for line in self.store.0.site.lines(Job::of("look_versions", [&path, &literal(&path)]).args(hosts))? {
             let [id, bytes, date, time] = Vec::from_iter(line.split(' '))[..] else { fail!("restic says {line:?}") };

@@ -157,10 +157,10 @@ fn refill(store: &Store<'_>, copy: &Snapshots, newest: &str) -> Result<Snapshots
 /// compared with those: they may be the newest data, or those of an empty host. So the user decides.
 fn join_histories(first: &Snapshots, copy: &Snapshots, lost: &[&Snapshot], newest: &str) -> Result<Job> {
     let mut job = Job::default();
-    for night in missing(first, copy).into_iter().rev().filter(|it| is_night(it) && newest != "copy") {
+    for night in missing(first, copy).into_iter().rev().filter(|it| is_night(it)) {
         let Some(last) = lost.iter().rfind(|it| it.host == night.host) else { continue };
         ensure!(
-            newest == "first",
+            !newest.is_empty(),
             "{} has two histories. The copy's ends on {}, and the first repository has got a night on {}, without \
              knowing that. If the host had all of its data then, add `--var newest=first`; otherwise `--var \
              newest=copy`. The other nights stay until they expire",
@@ -169,8 +169,10 @@ fn join_histories(first: &Snapshots, copy: &Snapshots, lost: &[&Snapshot], newes
             night.minute()
         );
         let (old, lost) = (night.number(NUMBER_TAG), last.number(NUMBER_TAG));
-        let tags = [format!("--remove={NUMBER_TAG}{old}"), format!("--add={NUMBER_TAG}{}", old.saturating_add(lost))];
-        job = job.then("change_tags").args(tags).arg(&night.id);
+        let new = if newest == "first" { old.saturating_add(lost) } else { old.min(lost - 1).max(1) };
+        if new != old {
+            job.add("change_tags", [&format!("--remove={NUMBER_TAG}{old}"), &format!("--add={NUMBER_TAG}{new}"), &night.id]);
+        }
     }
     Ok(job)
 }

@@ -281,3 +281,24 @@ fn retention_makes_room_on_a_full_disk() {
     house.run(&["exec", "claims-save.toml", "--yes", "--var", "keep=1 last"]).ok();
     assert_eq!(house.restic("list snapshots").lines().count(), 1);
 }
+
+#[test]
+fn the_command_restore_brings_back_a_pvc_or_one_of_its_files() {
+    let house = House::new();
+    let (cluster, env) = (&house.bench.cluster, &house.bench.env);
+    let answers = format!("[answers]\nrepository = '/srv/restic'\nkubeconfig = {:?}\n", cluster.kubeconfig());
+    env.write("hosts.toml", std::fs::read_to_string(env.work().join("hosts.toml")).expect("it was written") + &answers);
+    let write = |word: &str| cluster.kubectl(&["exec", "deploy/chime", "--", "sh", "-c", &format!("echo {word} > /srv/today")]);
+    write("ding");
+    env.run(&["backup"]).ok();
+    house.serves("ding\n");
+    write("dong");
+    let claim = format!("{}/chime", cluster.namespace());
+    env.run(&["snapshots", &claim, "today"]).ok().stdout_has("5 B");
+    env.run(&["restore", &format!("{claim}/today"), "--to", "/root", "--on", &cluster.node(), "--yes"]).ok();
+    assert_eq!(house.lab.host("h1").run(&["cat", "/root/today"]).stdout, b"ding\n");
+    env.run(&["restore", &claim, "--yes"]).ok();
+    house.serves("ding\n");
+    env.run(&["undo"]).ok();
+    house.serves("dong\n");
+}

@@ -154,7 +154,8 @@ pub(super) fn judge(evidence: &Evidence, verdict: &mut Verdict) -> Vec<Repositor
         RepositoryStatus { name, facts }
     };
     let (shared, own): (Vec<_>, Vec<_>) = evidence.repositories.iter().partition(|it| it.is_shared_copy);
-    own.into_iter().chain(shared.into_iter().filter(|it| it.health.is_none())).map(judge).collect()
+    let is_explained = own.iter().any(|it| it.is_copy && it.error.is_some());
+    own.into_iter().chain(shared.into_iter().filter(|it| it.health.is_none() && !is_explained)).map(judge).collect()
 }
 
 /// Says what is wrong with a repository that has an error, and which command may help.
@@ -163,7 +164,7 @@ fn remedy(it: &OpenedRepository, verdict: &Verdict) -> (&'static str, String) {
         _ if it.is_host_down => {
             ("wasn't opened. If a host was replaced, update the jobs", verdict.folder_command("schedule", "--update"))
         }
-        _ if it.is_shared_copy => ("doesn't open", "runbook init --access".to_owned()),
+        _ if it.is_shared_copy => ("doesn't open. The next pull mends its files' rights", "runbook init --access".to_owned()),
         Some(file) => ("isn't in order", format!("{} --var repair=true", verdict.command("exec", file))),
         None => ("isn't in order", verdict.status_command("--refresh")),
     }

@@ -72,7 +72,7 @@ async fn menu(backups: &Backups, view: &View, to: &Frontend) -> Result<(Menu, Ve
     let (entry, query) = (|name: &str, about: &str| (name.to_owned(), about.to_owned()), &view.query);
     let mut menu = vec![(entry(if query.night.is_empty() { "Close" } else { "Back" }, ""), Click::Back)];
     if !query.what.is_empty() && !query.what.ends_with(':') {
-        menu.push((entry("Restore it in its place…", "the present data are kept"), Click::Restore { beside: false }));
+        menu.push((entry("Restore it in its place…", "what is there is kept"), Click::Restore { beside: false }));
         menu.push((entry("Restore it beside…", "nothing is stopped"), Click::Restore { beside: true }));
     }
     if view.is_leaf {
