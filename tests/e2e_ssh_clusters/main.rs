@@ -1,6 +1,7 @@
 //! k3s and Talos come back, on stand-ins with recorded outputs.
 
 mod disks;
+mod home;
 mod k3s;
 mod stories;
 mod story;

@@ -9,7 +9,7 @@ use crate::support::standin;
 
 const BACKEND: &str = "/var/snap/microk8s/current/var/kubernetes/backend";
 
-const ROWS: &str = "SELECT name, deleted, value FROM kine ORDER BY id";
+pub(crate) const ROWS: &str = "SELECT name, deleted, value FROM kine ORDER BY id";
 
 fn lab(machines: usize) -> SshLab {
     let mut binds = apiserver_binds();
@@ -22,7 +22,7 @@ fn lab(machines: usize) -> SshLab {
 }
 
 /// Returns the statement that adds Secrets with these numbers.
-fn secrets(first: u32, last: u32) -> String {
+pub(crate) fn secrets(first: u32, last: u32) -> String {
     format!(
         "WITH RECURSIVE n(i) AS (SELECT {first} UNION SELECT i + 1 FROM n WHERE i < {last}) \
          INSERT INTO kine (name, value) SELECT '/registry/secrets/shop/s' || i, 'hu' || 'sh-' || hex(randomblob(9)) FROM n"
@@ -167,7 +167,7 @@ fn a_node_of_microk8s_that_is_behind_its_backup_is_neither_saved_nor_recovered_u
     assert_eq!(dqlite(node, ROWS), saved);
 }
 
-fn install_k3s(host: &SshHost, role: &str) {
+pub(crate) fn install_k3s(host: &SshHost, role: &str) {
     for folder in ["bin", "sbin"] {
         host.machine().put(format!("/usr/local/{folder}/systemctl"), standin("k3s"), 0o755);
     }
@@ -178,7 +178,7 @@ fn install_k3s(host: &SshHost, role: &str) {
     }
 }
 
-fn sqlite(host: &SshHost, statement: &str) -> String {
+pub(crate) fn sqlite(host: &SshHost, statement: &str) -> String {
     on(host, &format!("sqlite3 /var/lib/rancher/k3s/server/db/state.db \"{statement}\""))
 }
 

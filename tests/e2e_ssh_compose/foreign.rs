@@ -45,6 +45,11 @@ fn recover(house: &House, had: &str, inspect: &[&str], name: &str) -> Outcome {
     assert!(run(house, &["ready", &restore]).ok().stdout.contains("none on this host yet"));
     run(house, &["exec", &format!("{name}-prove.toml")]).ok();
     run(house, &["ready", &restore]).ok().stdout_has("the last backup is").nowhere("none on this host yet");
+    if name == "old" {
+        run(house, &["snapshots", "/srv/notes", "today"]).ok().stdout_has("compose.yaml");
+        run(house, &["restore", "/srv/notes/compose.yaml", "--to", "/root", "--yes"]).ok();
+        new.sudo("cmp /root/compose.yaml /srv/notes/compose.yaml");
+    }
     assert_eq!(call(&new, "belongings"), newer);
     assert_eq!(call(&new, "backup_digest"), backup);
     seen

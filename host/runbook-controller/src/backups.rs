@@ -5,7 +5,7 @@ mod listing;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use runbook_language::plan::{Repository, is_repository_input};
+use runbook_language::plan::{Repository, Uses, is_repository_input};
 use runbook_model::event::StepOutcome;
 use runbook_model::manifest::Action;
 use serde_json::{Value, json};
@@ -47,6 +47,21 @@ pub struct Backups {
 
 fn has_backups(action: &Action) -> bool {
     action.backup_at.is_some() && action.protects.is_some()
+}
+
+/// Returns the action that reads a backup, with its inputs. A plugin whose backups aren't the core's brings its own.
+fn reader(session: &Session, inputs: &Value, query: &BackupQuery) -> (String, Value) {
+    let (mut action, mut with) = ("repository/nights".to_owned(), json!(query));
+    walk(&session.runbook, &mut |step| {
+        if let Uses::Action { plugin, .. } = &step.uses
+            && session.catalog.action_of(&step.uses).is_some_and(has_backups)
+            && session.catalog.find(plugin, "nights").is_some()
+        {
+            action = format!("{plugin}/nights");
+            ["name", "key"].into_iter().filter(|it| !inputs[it].is_null()).for_each(|it| with[it] = inputs[it].clone());
+        }
+    });
+    (action, with)
 }
 
 impl Backups {
@@ -111,7 +126,8 @@ impl Backups {
             let (session, mut result) =
                 (&self.runbooks[source.runbook].session, Err((StepOutcome::Failed, String::new())));
             for host in &source.hosts {
-                result = setup::ask(session, host, ("repository/nights", &json!(query)), frontend).await?;
+                let (action, with) = reader(session, host.1, query);
+                result = setup::ask(session, host, (&action, &with), frontend).await?;
                 if !matches!(result, Err((StepOutcome::Unreachable, _))) {
                     break;
                 }

@@ -9,8 +9,10 @@
 //! - [`retention`] decides which nights have expired.
 
 pub mod address;
+pub mod browse;
 pub mod check;
 pub mod claim;
+pub mod dates;
 pub mod jobs;
 pub mod ledger;
 pub mod loss;

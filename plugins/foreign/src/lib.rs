@@ -13,6 +13,7 @@ mod inspect;
 mod layout;
 mod load;
 mod look;
+mod nights;
 mod outline;
 mod paths;
 mod prove;
@@ -30,6 +31,7 @@ runbook_sdk::plugin! {
     actions: {
         "inspect" => inspect::converge;
         "look" => look::converge;
+        "nights" => nights::converge;
         "restore" => restore::converge;
         "load" => load::converge;
         "prove" => prove::converge;

@@ -79,7 +79,9 @@ impl Arrivals {
         // After a rollback, new nights get the numbers of the lost ones.
         let new = BTreeSet::from_iter(missing(first, copy).into_iter().map(|it| (&it.host, it.number(NUMBER_TAG))));
         let is_replaced = |it: &Snapshot| {
-            self.is_current(it) && new.contains(&(&it.host, it.number(NUMBER_TAG))) && !first.0.iter().any(|own| own.is(it.lasting_id()) || own.time == it.time)
+            self.is_current(it)
+                && new.contains(&(&it.host, it.number(NUMBER_TAG)))
+                && !first.0.iter().any(|own| own.is(it.lasting_id()) || own.time == it.time)
         };
         let is_lost = |it: &&Snapshot| {
             is_replaced(it) || last.get(&it.host).map_or(self.is_current(it), |last| *last < it.number(NUMBER_TAG))

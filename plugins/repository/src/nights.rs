@@ -1,24 +1,22 @@
 //! `nights`: finds what a person names in the backups of any kind, and lists it, or says how it comes back.
 
 pub(crate) mod contents;
-mod dates;
 mod listing;
 mod recipe;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use runbook_backup_core::browse::{Answer, Entry, Night, Query};
 use runbook_backup_core::claim::SUSPECT_TAG;
 use runbook_backup_core::jobs::Job;
 use runbook_backup_core::paths::{file_name, literal, parent};
 use runbook_backup_core::repository::Repository;
 use runbook_backup_core::snapshots::{INCOMPLETE_TAG, QUIET_TAG, Snapshot, Snapshots};
-use runbook_backup_core::time;
 use runbook_backup_core::words::{list, size};
+use runbook_backup_core::{dates, time};
 use runbook_sdk::prelude::*;
 
 use self::contents::{Contents, Item, ItemKind, claim_of, each, text};
-use self::listing::{Entry, Night};
-use self::recipe::Recipe;
 use crate::store::{Login, Store, backups};
 
 /// The tag of a snapshot that is only a part of a Docker host's night.
@@ -32,42 +30,8 @@ const MAX_ENTRIES: usize = 2000;
 pub(crate) struct Wanted {
     #[input(flatten)]
     login: Login,
-    /// A stack, volume, PVC, database or path, perhaps behind the name of its backup and a colon. Empty means all.
-    #[input(default = "")]
-    what: String,
-    /// A night, such as "yesterday", "tuesday", a date or an id. With one, its contents are listed.
-    #[input(default = "")]
-    night: String,
-    /// Returns the steps of a restore instead of a list. By default, it's of the last good night that has the item.
-    #[input(default = false)]
-    restore: bool,
-    /// Restores beside the present data.
-    #[input(default = false)]
-    beside: bool,
-    /// Restores into this folder.
-    #[input(default = "", pattern = "^(/.*)?$")]
-    to: String,
-    /// Paths and volumes of a stack that stay as they are.
-    #[input(default)]
-    keep: Vec<String>,
-    /// Takes a night although it's suspect or incomplete.
-    #[input(default = false)]
-    accept: bool,
-}
-
-/// The outputs of `nights`.
-#[derive(Default, Output)]
-pub(crate) struct Answer {
-    /// The nights of each backup, the oldest first.
-    nights: Vec<Night>,
-    /// The contents of one night.
-    entries: Vec<Entry>,
-    /// The suspect items of that night, by the names that `accept` of a backup takes.
-    suspects: Vec<String>,
-    /// A restore for each item that `what` can mean.
-    recipes: Vec<Recipe>,
-    /// Sentences for the person, such as the names that there are.
-    notes: Vec<String>,
+    #[input(flatten)]
+    query: Query,
 }
 
 /// An item in a night.
@@ -97,17 +61,13 @@ struct Series<'s> {
     what: &'s str,
 }
 
-pub(crate) fn converge(wanted: Wanted) -> Result<Answer> {
+pub(crate) fn converge(Wanted { login, query: wanted }: Wanted) -> Result<Answer> {
     let machine = Machine::target("host")?;
-    let store = wanted.login.open(&machine)?;
+    let store = login.open(&machine)?;
     let [listed] = store.0.site.look_at([Repository::snapshots_job()])?;
     let (all, mut by_name) = (store.0.snapshots(&listed)?, BTreeMap::<&str, Vec<_>>::new());
     backups(&all).filter(|it| !it.has_tag(PART_TAG)).for_each(|it| by_name.entry(&it.host).or_default().push(it));
-    let (only, what) = match wanted.what.trim().split_once(':') {
-        Some((name, what)) if !name.contains('/') && !what.starts_with("//") => (Some(name), what),
-        _ => (None, wanted.what.trim()),
-    };
-    let what = if what == "/" { "" } else { what.trim_end_matches('/') };
+    let (only, what) = wanted.subject();
 
     let mut answer = Answer::default();
     for (name, nights) in by_name.into_iter().filter(|(name, _)| only.is_none_or(|it| it == *name)) {
@@ -129,7 +89,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Answer> {
 }
 
 impl<'s> Series<'s> {
-    fn answer(&self, wanted: &Wanted, answer: &mut Answer) -> Result<()> {
+    fn answer(&self, wanted: &Query, answer: &mut Answer) -> Result<()> {
         let (name, mut meant) = (&self.nights[0].host, Vec::new());
         for night in &self.nights {
             meant.extend(dates::is_meant(night, &wanted.night, time::now())?.then_some(*night));
@@ -170,7 +130,7 @@ impl<'s> Series<'s> {
     }
 
     /// Returns the last of the nights that has a good copy. `last` is the item in the very last one.
-    fn choose(&self, last: Found<'s>, meant: &[&'s Snapshot], wanted: &Wanted) -> Result<Found<'s>> {
+    fn choose(&self, last: Found<'s>, meant: &[&'s Snapshot], wanted: &Query) -> Result<Found<'s>> {
         let is_suspect = last.night.has_tag(SUSPECT_TAG)
             && (last.contents.catalog.is_null() || !last.contents.suspects(&last.item, &last.path).is_empty());
         let is_good = wanted.accept || !is_suspect && !last.night.has_tag(INCOMPLETE_TAG);
@@ -219,8 +179,12 @@ impl<'s> Series<'s> {
     /// Returns the size and the time of a file, by the id of each night that has it.
     fn versions(&self, found: &Found<'_>) -> Result<BTreeMap<&'s str, (String, String)>> {
         let (path, name) = (found.contents.stored(found.night, &found.path).1, &found.night.host);
-        let is_part = |it: &&Snapshot| it.host.strip_prefix(&format!("{name}.")).is_some_and(|rest| it.has_tag(PART_TAG) && !rest.starts_with('_'));
-        let hosts = BTreeSet::from_iter(self.all.0.iter().filter(is_part).chain([found.night]).map(|it| format!("--host={}", it.host)));
+        let is_part = |it: &&Snapshot| {
+            it.host.strip_prefix(&format!("{name}.")).is_some_and(|rest| it.has_tag(PART_TAG) && !rest.starts_with('_'))
+        };
+        let hosts = BTreeSet::from_iter(
+            self.all.0.iter().filter(is_part).chain([found.night]).map(|it| format!("--host={}", it.host)),
+        );
         let mut versions = BTreeMap::new();
         for line in self.store.0.site.lines(Job::of("look_versions", [&path, &literal(&path)]).args(hosts))? {
             let [id, bytes, date, time] = Vec::from_iter(line.split(' '))[..] else { fail!("restic says {line:?}") };

@@ -171,7 +171,10 @@ fn join_histories(first: &Snapshots, copy: &Snapshots, lost: &[&Snapshot], newes
         let (old, lost) = (night.number(NUMBER_TAG), last.number(NUMBER_TAG));
         let new = if newest == "first" { old.saturating_add(lost) } else { old.min(lost - 1).max(1) };
         if new != old {
-            job.add("change_tags", [&format!("--remove={NUMBER_TAG}{old}"), &format!("--add={NUMBER_TAG}{new}"), &night.id]);
+            job.add(
+                "change_tags",
+                [&format!("--remove={NUMBER_TAG}{old}"), &format!("--add={NUMBER_TAG}{new}"), &night.id],
+            );
         }
     }
     Ok(job)

@@ -288,7 +288,8 @@ fn the_command_restore_brings_back_a_pvc_or_one_of_its_files() {
     let (cluster, env) = (&house.bench.cluster, &house.bench.env);
     let answers = format!("[answers]\nrepository = '/srv/restic'\nkubeconfig = {:?}\n", cluster.kubeconfig());
     env.write("hosts.toml", std::fs::read_to_string(env.work().join("hosts.toml")).expect("it was written") + &answers);
-    let write = |word: &str| cluster.kubectl(&["exec", "deploy/chime", "--", "sh", "-c", &format!("echo {word} > /srv/today")]);
+    let write =
+        |word: &str| cluster.kubectl(&["exec", "deploy/chime", "--", "sh", "-c", &format!("echo {word} > /srv/today")]);
     write("ding");
     env.run(&["backup"]).ok();
     house.serves("ding\n");

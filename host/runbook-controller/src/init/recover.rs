@@ -176,6 +176,19 @@ impl RecoveryState {
         for scheme in Scheme::of_inventory()? {
             let mut lost = Vec::from_iter(scheme.hosts().into_iter().filter(|it| self.lost.contains(it)));
             lost.sort_by_key(|host| self.order.iter().position(|it| it == host).unwrap_or(usize::MAX));
+            // A cluster's recovery wouldn't ask, since it also works without a repository.
+            let variable = scheme.password_variable();
+            if scheme.repository_input().is_some()
+                && scheme != Scheme::Docker
+                && frontend.credentials.variable(variable).is_none()
+            {
+                let typed =
+                    frontend.prompts.ask(&format!("Password of the cluster's repository (${variable}): "), false);
+                frontend.credentials.set_variable(
+                    variable,
+                    typed.ok_or_else(|| ControllerError::usage("stopped: there is no answer"))?,
+                );
+            }
             let mut copy = repositories::copy_of(scheme);
             if let (Some(name), Some(first), Some(file)) = (&copy, repositories::answer(scheme), scheme.second_copy()) {
                 if frontend.agrees(

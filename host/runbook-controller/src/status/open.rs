@@ -83,10 +83,9 @@ pub(crate) fn uses(session: &Session, is_meant: fn(&Action) -> bool) -> BTreeMap
         let place = action.backup_at.as_ref().filter(|_| is_meant(action) && !session.catalog.is_third_party(plugin));
         let Some(on) = place.and_then(|place| step.role(&place.role)) else { return };
         let inputs = known_inputs(step, action, Some(&scope));
-        let is_known = |name: &str| inputs.get(name).is_some_and(|value| !is_unknown(value));
         let named = inputs["repository"]
             .as_str()
-            .filter(|it| !it.is_empty() && is_known("password") && !is_unknown(&inputs["env"]));
+            .filter(|it| !it.is_empty() && !is_unknown(&inputs["password"]) && !is_unknown(&inputs["env"]));
         let Some(named) = named else { return };
         let entry = Repository::find(declared, named);
         for host in on.candidates() {

@@ -164,7 +164,9 @@ fn remedy(it: &OpenedRepository, verdict: &Verdict) -> (&'static str, String) {
         _ if it.is_host_down => {
             ("wasn't opened. If a host was replaced, update the jobs", verdict.folder_command("schedule", "--update"))
         }
-        _ if it.is_shared_copy => ("doesn't open. The next pull mends its files' rights", "runbook init --access".to_owned()),
+        _ if it.is_shared_copy => {
+            ("doesn't open. The next pull mends its files' rights", "runbook init --access".to_owned())
+        }
         Some(file) => ("isn't in order", format!("{} --var repair=true", verdict.command("exec", file))),
         None => ("isn't in order", verdict.status_command("--refresh")),
     }

@@ -1,42 +1,12 @@
 //! The rows of `runbook snapshots`.
 
+use runbook_backup_core::browse::Night;
 use runbook_backup_core::claim::SUSPECT_TAG;
+use runbook_backup_core::dates::with_weekday;
 use runbook_backup_core::snapshots::{INCOMPLETE_TAG, Snapshot, Snapshots, TOTALS_TAG, UPDATE_TAG};
 use runbook_backup_core::words::{list, size};
-use runbook_sdk::prelude::*;
 
 use super::contents::claim_of;
-use super::dates::with_weekday;
-
-/// A night.
-#[derive(Output)]
-pub(super) struct Night {
-    /// The name of its backup.
-    name: String,
-    /// Its short id.
-    pub(super) id: String,
-    /// Its weekday and time on the saved host.
-    time: String,
-    /// The size of its files, if that is known.
-    pub(super) size: String,
-    /// Its differences from the night before.
-    pub(super) change: String,
-    /// Some of "suspect", "incomplete", "tested" and "test failed".
-    marks: Vec<String>,
-}
-
-/// Something in a night.
-#[derive(Output)]
-pub(super) struct Entry {
-    /// The name to show.
-    pub(super) name: String,
-    /// Its whole name, for `what`.
-    pub(super) what: String,
-    /// Its kind, or its size and time.
-    pub(super) about: String,
-    /// True if it has entries of its own.
-    pub(super) is_folder: bool,
-}
 
 fn totals(night: &Snapshot) -> Option<[u64; 3]> {
     Vec::from_iter(night.values(TOTALS_TAG).next()?.split(':').filter_map(|it| it.parse().ok())).try_into().ok()

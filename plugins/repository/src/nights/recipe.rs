@@ -1,39 +1,15 @@
 //! The steps that bring an item back. The program runs them as a runbook.
 
-use std::collections::BTreeMap;
-
+use runbook_backup_core::browse::{BESIDE, Query, Recipe};
 use runbook_backup_core::paths::{file_name, is_in, join, outermost};
 use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
+use super::Found;
 use super::contents::{ItemKind, each, text};
-use super::{Found, Wanted};
-
-/// The folder for what has no place beside the original.
-const BESIDE: &str = "/var/lib/runbook-restored";
-
-/// A restore.
-#[derive(Default, Output)]
-pub(super) struct Recipe {
-    /// The name of the backup.
-    name: String,
-    /// The whole name of the item.
-    what: String,
-    /// The time of its night.
-    time: String,
-    /// The short id of that night.
-    id: String,
-    /// Steps on the saved host, with `id`, `uses` and `with`. They also need the repository, the inputs of the saving
-    /// step that `inherits` names, and the outputs of the step before that `takes` names.
-    steps: Vec<Value>,
-    /// In their place: the recovery to run.
-    recovery: Option<String>,
-    /// Its inputs.
-    vars: BTreeMap<String, String>,
-}
 
 impl Found<'_> {
-    pub(super) fn recipe(&self, wanted: &Wanted) -> Result<Recipe> {
+    pub(super) fn recipe(&self, wanted: &Query) -> Result<Recipe> {
         let Self { night, item, path, contents, .. } = self;
         let (id, is_whole) = (format!("{:.8}", night.id), *path == item.path);
         let mut recipe =

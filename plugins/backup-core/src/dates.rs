@@ -1,8 +1,9 @@
 //! Nights as people name them. Days are those of the saved host, as the list shows them.
 
-use runbook_backup_core::snapshots::Snapshot;
-use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
+
+use crate::snapshots::Snapshot;
+use crate::time;
 
 const WEEKDAYS: [&str; 7] = ["thursday", "friday", "saturday", "sunday", "monday", "tuesday", "wednesday"];
 
@@ -11,12 +12,12 @@ fn day(night: &Snapshot, seconds: i64) -> i64 {
 }
 
 /// Returns a night's time with its weekday: "thu 2026-12-24 03:00".
-pub(super) fn with_weekday(night: &Snapshot) -> String {
+pub fn with_weekday(night: &Snapshot) -> String {
     format!("{:.3} {}", WEEKDAYS[day(night, night.seconds()).rem_euclid(7) as usize], night.minute())
 }
 
 /// True if a night fits the user's words. No words fit each.
-pub(super) fn is_meant(night: &Snapshot, words: &str, now: i64) -> Result<bool> {
+pub fn is_meant(night: &Snapshot, words: &str, now: i64) -> Result<bool> {
     let (lower, today) = (words.to_lowercase().replace(',', " "), day(night, now));
     let mut words = Vec::from_iter(lower.split_whitespace());
     let clock =
