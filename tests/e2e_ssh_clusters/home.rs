@@ -72,8 +72,8 @@ fn a_docker_host_and_a_cluster_come_back_from_the_second_copies() {
     answers.extend([
         ("password): ", PASSWORD),
         ("or none [] ", "hassio media"),
-        ("volumes to continue: ", "volumes"),
-        ("restore to continue: ", "restore"),
+        ("volumes to continue] ", "volumes"),
+        ("restore to continue] ", "restore"),
     ]);
     let words = Vec::from_iter(command.split_whitespace().skip(1));
     laptop.at_a_terminal(&words, &[&answers[..], &usual].concat()).ok().stdout_has("recovered, saved and scheduled");

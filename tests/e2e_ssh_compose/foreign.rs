@@ -46,6 +46,7 @@ fn recover(house: &House, had: &str, inspect: &[&str], name: &str) -> Outcome {
     run(house, &["exec", &format!("{name}-prove.toml")]).ok();
     run(house, &["ready", &restore]).ok().stdout_has("the last backup is").nowhere("none on this host yet");
     if name == "old" {
+        house.env.other(&["sh", "-c", "rm compose-*"]).ok();
         run(house, &["snapshots", "/srv/notes", "today"]).ok().stdout_has("compose.yaml");
         run(house, &["restore", "/srv/notes/compose.yaml", "--to", "/root", "--yes"]).ok();
         new.sudo("cmp /root/compose.yaml /srv/notes/compose.yaml");

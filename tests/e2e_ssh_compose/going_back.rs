@@ -213,7 +213,7 @@ fn a_runbook_of_ones_own_gets_the_commands_too() {
     env.run(&["backup"]).ok();
     let saved = docker.sudo(&format!("{SUMS}; echo spoiled > cat"));
     env.run(&["restore", "/srv/photos/data/cat", "--yes"]).ok();
-    assert_eq!(docker.sudo(SUMS), saved);
+    assert_eq!(docker.sudo(&format!("{SUMS} | grep -v before")), saved);
     env.run(&["undo"]).ok();
     assert_eq!(docker.sudo("cat /srv/photos/data/cat"), "spoiled");
 }

@@ -53,13 +53,13 @@ fn damage_is_repaired_from_the_originals_or_named_before_it_is_given_up() {
     house.env.run(&["status", "--refresh"]).code(10).stdout_has("--var repair=true");
     check(&["repair=true"]).ok();
     house.restic(&docker, "check --read-data");
-    house.restic(&docker, "dump latest /srv/photos/data/cat | cmp - /srv/photos/data/cat");
+    house.restic(&docker, "dump latest --host nas /srv/photos/data/cat | cmp - /srv/photos/data/cat");
 
     docker.sudo(&format!("{}; head -c 3M /dev/urandom > /srv/photos/data/cat", rot(&house.repository)));
     let named = check(&["repair=true"]).code(1).stderr_has("lacks /srv/photos/data/cat");
     let code = &named.stderr[named.stderr.find("give_up=loss-").expect("it asks")..][..21];
     check(&["repair=true", "give_up=loss-00000000"]).code(1);
-    assert!(house.restic(&docker, "ls latest").contains("/cat"));
+    assert!(house.restic(&docker, "ls latest --host nas").contains("/cat"));
     check(&["repair=true", code]).ok();
     house.restic(&docker, "check --read-data");
     let rest = house.restic(&docker, "ls latest --tag incomplete");

@@ -1,4 +1,4 @@
-//! The backups of a folder, for `backup`, `snapshots` and `restore`. A plugin reads them, and names the steps of a restore.
+//! The backups of a folder, for `backup`, `snapshots` and `restore`. Plugins read them.
 
 mod listing;
 

@@ -1,4 +1,4 @@
-//! Builds the runbooks with which `init`, `schedule` and `restore` change hosts. So these changes have a journal and an undo.
+//! Builds the runbooks with which `init`, `schedule` and `restore` change hosts. So these have a journal and an undo.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The inputs and the outputs of the action that reads backups. Its page in the plugin's ACTIONS.md explains each field.
+//! The inputs and the outputs of the action that reads backups. Its plugin explains each field.
 #![expect(missing_docs, reason = "the action documents them")]
 
 use std::collections::BTreeMap;

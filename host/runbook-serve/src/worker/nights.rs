@@ -1,4 +1,5 @@
-//! Leads from the list of nights through the folders of one to a restore. One task does it all, so a password is typed once.
+//! Leads from the list of nights through the folders of one to a restore.
+//! One task does it all, so a password is typed once.
 
 use std::path::Path;
 use std::sync::Arc;
