@@ -24,6 +24,7 @@ fn recover(home: &Home, arguments: &[String]) -> (TestEnv, Outcome) {
     let (laptop, new) = (TestEnv::new(), format!("{LOGIN_FREE}@{}", home.nas().address()));
     let key = laptop.home().join(".ssh/id_ed25519");
     laptop.other(&["install", "-Dm600", &home.house.lab.identity().to_string_lossy(), &key.to_string_lossy()]).ok();
+    std::fs::write(key.with_file_name("known_hosts"), home.pi().known_hosts_line()).expect("a home of our own");
     let old = format!("where is it? [{LOGIN_FREE}@{}] ", home.house.lab.host("h3").address());
     let answers = [("restic_password): ", PASSWORD), ("or none [] ", "nas"), (&old, &new), ("[y/n] ", "y"), ("] ", "")];
     let out = laptop.at_a_terminal(&crate::house::words(arguments), &answers).nowhere("hush-");

@@ -217,3 +217,25 @@ fn a_runbook_of_ones_own_gets_the_commands_too() {
     env.run(&["undo"]).ok();
     assert_eq!(docker.sudo("cat /srv/photos/data/cat"), "spoiled");
 }
+
+#[test]
+fn neighbours_keep_their_network_and_their_data_and_no_restore_buries_another() {
+    let house = House::new();
+    let (env, docker) = (&house.env, start_photos(&house));
+    docker.sudo("cd /srv/photos; mkdir inner; touch inner/compose.yaml inner/old");
+    house.exec("compose-save", &[]).ok();
+    docker.sudo(&format!("docker run -d --name guest --stop-signal KILL --network container:photos-app-1 {LAB_REGISTRY}/busy:1"));
+    env.run(&["restore", "/srv/photos/data/cat", "--yes"]).ok();
+    docker.sudo("docker exec photos-app-1 true; [ $(docker inspect -f '/proc/{{.State.Pid}}/ns/net' guest photos-app-1 | xargs readlink | uniq | wc -l) = 1 ]");
+    env.run(&["restore", "photos", "--plan"]).code(1).nowhere("no outputs");
+
+    docker.sudo("docker rm -f guest; cd /srv/photos; mv inner/old inner/new; echo now > data/cat");
+    let failing = "#!/bin/sh\ncase $* in *' up '*) exit 1; esac\nexec /usr/bin/docker \"$@\"\n";
+    house.lab.host("h1").machine().put("/usr/local/bin/docker", failing, 0o755);
+    env.run(&["restore", "photos", "--yes"]).code(1);
+    assert_eq!(docker.sudo("rm /usr/local/bin/docker; ls /srv/photos/inner"), "compose.yaml\nnew");
+    env.run(&["restore", "photos", "--yes"]).code(4).stderr_has("stopped halfway");
+    env.run(&["undo"]).ok();
+    assert_eq!(docker.sudo("docker exec photos-app-1 cat /data/cat"), "now");
+    env.run(&["restore", "photos", "--yes"]).ok();
+}

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use runbook_language::plan::{Repository, Uses, is_repository_input};
-use runbook_model::event::StepOutcome;
+use runbook_model::delta::sha256;
+use runbook_model::event::{StepOutcome, Verb};
 use runbook_model::manifest::Action;
 use serde_json::{Value, json};
 
@@ -17,7 +18,7 @@ use crate::known_inputs::known_inputs;
 use crate::load::{self, FileCheck};
 use crate::session::{self, Session, SessionRequest, StepSelection};
 use crate::setup::{self, Setup, SetupBuilder};
-use crate::status;
+use crate::{clock, run_folders, status};
 use crate::steps::walk;
 
 pub use listing::{BackupEntry, BackupListing, BackupQuery, ListedNight, Recipe};
@@ -62,6 +63,19 @@ fn reader(session: &Session, inputs: &Value, query: &BackupQuery) -> (String, Va
         }
     });
     (action, with)
+}
+
+/// Refuses to start on top of a restore that has stopped halfway today. Only that one's undo has the original data.
+fn refuse_second_attempt(name: &str, what: &str) -> Result<(), ControllerError> {
+    let Some(run) = run_folders::names()?.into_iter().find(|run| run.contains(name)) else { return Ok(()) };
+    let is_recent = run_folders::read(&run)?.last().is_some_and(|it| clock::now_ms().abs_diff(it.at) < 86_400_000);
+    let history = run_folders::history(&run)?;
+    if is_recent && !history.is_complete() && history.verb != Some(Verb::Undo) && history.in_effect(false).next().is_some() {
+        return Err(ControllerError::refused(format!("an earlier restore of {what} has stopped halfway"))
+            .hint(format!("runbook resume {run} finishes it"))
+            .hint(format!("runbook undo {run} returns to the state before it")));
+    }
+    Ok(())
 }
 
 impl Backups {
@@ -208,6 +222,7 @@ impl Backups {
             return Ok(Setup { session: session::prepare(&request, frontend).await?, file: request.file });
         }
         let (mut builder, mut before) = (SetupBuilder::new(&runbook.session), String::new());
+        let name = format!("restore-{:.4}", sha256(recipe.what.as_bytes()));
         builder.become_root_on(&host);
         for step in &recipe.steps {
             let mut with = builder.with_login(login, &step.with);
@@ -216,11 +231,16 @@ impl Backups {
                 builder.set("trusted", true.into());
                 with.insert(name.clone(), format!("{{{{ steps.{before}.outputs.{name} }}}}").into());
             }
+            let condition = format!("steps.{before}.outcome != 'failed'");
             before = builder.step(&step.id, &step.uses, &host, with);
+            if !step.takes.is_empty() {
+                refuse_second_attempt(&name, &recipe.what)?;
+                builder.set("when", condition.into());
+            }
             builder.set("timeout", "24h".into());
         }
         // A resume reads the file again, so each restore has its own.
-        builder.finish(&format!("restore-{:06x}", rand::random::<u32>() >> 8), frontend).await
+        builder.finish(&format!("{name}{:04x}", rand::random::<u16>()), frontend).await
     }
 
     /// Prepares the runs that save now, and remove nothing: of all, or of the host that has a recipe's item.

@@ -10,6 +10,11 @@ look_changed_since() {
   if [ -d "$1" ]; then find_in "$@" -- -type f -newerct "@$since" -printf .; else find "$1" -newerct "@$since" -printf .; fi | wc -c
 }
 
+# Prints the folders in a stack's folder that have a Compose file of their own.
+look_inner_projects() {
+  [ ! -d "$1" ] || find "$1" -mindepth 2 -maxdepth 4 \( -name 'compose.y*ml' -o -name 'docker-compose.y*ml' \) -printf '%h\n'
+}
+
 look_mount_settings() { docker container inspect --format '{{json .HostConfig.Mounts}}' "$1"; }
 
 # Ends the job unless a marker is there.

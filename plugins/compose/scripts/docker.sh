@@ -196,6 +196,14 @@ make_way() {
   docker network disconnect "$1" "$2"
 }
 
+# Removes paths from a fetched folder, but not through a link: FOLDER /PATH...
+drop_fetched() {
+  [ -d "$1" ] && [ ! -L "$1" ] || return 0
+  top=$(realpath -- "$1")
+  shift
+  for inner; do [ "$(realpath -m -- "$top${inner%/*}")" != "$top${inner%/*}" ] || rm -rf -- "$top$inner"; done
+}
+
 start_containers() { docker start "$@" > /dev/null; }
 
 stop_containers() { docker stop "$@" > /dev/null; }

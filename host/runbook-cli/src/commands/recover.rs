@@ -12,7 +12,7 @@ use runbook_model::exit_code;
 
 use super::exec::{run_asking, run_part};
 use super::init::{heading, keep_home, schedule_jobs, set_up_all, show_recover_commands};
-use crate::display::print;
+use crate::display::{Width, print};
 use crate::{args, frontend, prompts};
 
 /// Turns the exit code of a part into the end of the command.
@@ -46,7 +46,7 @@ pub(crate) async fn run(args: args::RecoverHome) -> Result<u8, ControllerError> 
     }
     let mut state = RecoveryState::load()?;
     heading("Your home");
-    state.overview().iter().for_each(|line| print(line));
+    state.overview().iter().for_each(|line| print(&Width::of(&std::io::stdout()).wrap(line, 13)));
     state.ask_for_machines(&frontend).await?;
     let runs = state.runs(&options, &frontend)?;
 

@@ -6,6 +6,7 @@ use runbook_sdk::prelude::*;
 
 use super::{Comparison, Decision, carry_out};
 use crate::catalog::{PlaceKind, Server, Stored};
+use crate::docker::Container;
 use crate::files;
 use crate::jobs::Job;
 use crate::paths::{is_below, is_in, is_usable, join, literal, parent, rebase};
@@ -82,8 +83,7 @@ impl Comparison<'_> {
         self.check_room(&[(target.clone(), bytes)])?;
         let mut fetch = self.fetch(path, &pieces, &aside)?.then("check_arrived").args([&fetched, &name]);
         fetch = fetch
-            .then("remove_paths")
-            .args(staying.iter().map(|it| rebase(it, &target, &fetched)))
+            .then("drop_fetched").arg(&fetched).args(staying.iter().map(|it| &it[target.len()..]))
             .then("flush_disk_of")
             .arg(&aside);
 
@@ -96,14 +96,22 @@ impl Comparison<'_> {
         };
         let users =
             self.users()?.into_iter().filter(|(it, source, writes)| it.is_running() && is_affected(source, *writes));
-        let users = Vec::from_iter(users.map(|it| it.0));
+        let mut users = Vec::from_iter(users.map(|it| it.0));
+        // One that runs in another's network loses it, unless it's started again after that one.
+        let is_inside = |it: &&Container| {
+            it.is_running() && it.namespace_owners().filter_map(|it| self.docker.container(it)).any(|owner| users.iter().any(|it| it.id == owner.id))
+        };
+        let inside = Vec::from_iter(self.docker.containers.iter().filter(is_inside));
+        users.extend(inside);
+        users.sort_by_key(|it| (it.namespace_owners().count(), &it.name));
+        users.dedup_by_key(|it| &it.name);
         if let Some(user) = users.iter().find(|it| it.auto_remove) {
             fail!(
                 "{} uses {name}, and would be removed if it were stopped: stop it yourself, or add `--beside`",
                 user.name
             );
         }
-        let users = BTreeSet::from_iter(users.iter().map(|it| &it.name));
+        let users = Vec::from_iter(users.iter().map(|it| &it.name));
         let hold = users.iter().fold(Job::default(), |job, user| job.then("hold_container").args(["stop", user]));
         let (old, marker) = (format!("{aside}{target}"), format!("{}/cleared", self.folder));
         let swap = |function| hold.clone().then(function).args([&fetched, &target, &old, &marker]).args(&staying);

@@ -233,6 +233,13 @@ impl Comparison<'_> {
         {
             reasons.insert(source.clone(), format!("{} only reads it", stack.name));
         }
+        // Docker knows nothing of a stack that is down.
+        let inner = stack.project.as_ref().map(|it| self.site.lines(Job::of("look_inner_projects", [&it.folder]))).transpose()?;
+        let is_its_own = |folder: &String| {
+            paths.iter().any(|it| is_in(it, folder)) || own.iter().any(|it| is_in(folder, &it.1) || is_in(&it.1, folder))
+        };
+        let inner = inner.into_iter().flatten().filter(|it| !is_its_own(it));
+        reasons.extend(inner.map(|it| (it, "it has a Compose file of its own".to_owned())));
         for word in keep {
             let path = self.docker.volume(word).map_or(word.trim_end_matches('/'), Volume::data);
             ensure!(

@@ -149,7 +149,11 @@ impl<'a> Restore<'a> {
                 (_, Some(_)) => ("replace_new_volume", from.clone()),
                 _ => ("put_in_place", from.clone()),
             };
-            let job = Job::new("check_fetched").arg(&from).arg(to).and(Self::note(MOVING, filled.clone()));
+            let mut job = Job::new("check_fetched").arg(&from).arg(to).and(Self::note(MOVING, filled.clone()));
+            // Old files must not appear among data that don't go back.
+            for kept in self.staying.iter().flatten().filter(|it| is_below(it, to) && !filled.clone().any(|own| is_in(own, it))) {
+                job.add("drop_fetched", [&from, &kept[to.len()..]]);
+            }
             let job = match (self.has_rebooted, self.notes.is(to, MOVING)) {
                 (false, false) => job,
                 (all, _) => {
@@ -170,7 +174,9 @@ impl<'a> Restore<'a> {
         let mut batch = self.site.in_order().change(summary, kit::DOCKER, &jobs)?;
         if !is_new_volume {
             let (undo, state) = self.moving_aside(&destinations, Job::default());
-            batch = batch.undo(undo, state)?;
+            // An undo also moves aside what an interrupted attempt has put there, so that state doesn't come back.
+            let was_begun = destinations.iter().any(|it| self.notes.is(it, MOVING));
+            batch = batch.undo(undo, if was_begun { Job::new("look_is_nothing") } else { state })?;
         }
         let facets = outermost(destinations.iter().copied()).into_iter().map(|path| format!("path:{path}"));
         let results = self.make(batch.with(|change| change.alters(facets)))?;

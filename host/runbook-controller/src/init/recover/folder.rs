@@ -108,7 +108,9 @@ impl RepositoryReader {
         let question = ("repository/home", &json!({ "skip": skip }));
         let answer = setup::ask(&self.looks.session, (&"reader".to_owned(), &self.login), question, frontend).await?;
         answer.map_err(|(_, why)| {
-            ControllerError::failed(why)
+            // The action's advice on logins is for a saved host.
+            ControllerError::failed(why.rsplit("sets that up. ").next().unwrap_or_default())
+                .hint("for SFTP, `ssh USER@SERVER` has to work here without a question")
                 .hint("a folder on a server also opens with: runbook recover FOLDER --via USER@SERVER")
         })
     }

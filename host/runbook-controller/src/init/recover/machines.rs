@@ -52,7 +52,9 @@ fn host(name: &str, keys: &Table) -> (String, Host) {
 pub(super) async fn pin_host_key(name: &str, keys: &mut Table, frontend: &Frontend) -> Result<(), ControllerError> {
     keys.retain(|key, _| !["host_key", "known_hosts", "addresses"].contains(&key));
     let hosts = hosts_file::hosts().into_iter().map(|it| host(&it, &hosts_file::host(&it)));
-    let unknown = Host { known_hosts: Some("/dev/null".to_owned()), ..host(name, keys).1 };
+    // No key has this fingerprint, and the refusal names those that the machine has.
+    let nobody = format!("SHA256:{}", "A".repeat(43));
+    let unknown = Host { host_key: Some(nobody.clone()), ..host(name, keys).1 };
     let inventory = Inventory {
         hosts: hosts.chain([(name.to_owned(), unknown)]).collect(),
         home: crate::dirs::home(),
@@ -61,7 +63,7 @@ pub(super) async fn pin_host_key(name: &str, keys: &mut Table, frontend: &Fronte
     let reader = TargetReader::new(inventory, Secrets([].into()), frontend);
     let refusal = reader.script(name, &["true"], false).await.err().map(|it| it.to_string()).unwrap_or_default();
     reader.close().await;
-    let shown = refusal.split_once("\nhost_key = \"").and_then(|(_, rest)| rest.split('"').next());
+    let shown = refusal.split_once(&nobody).and_then(|(own, _)| own.get(own.find("SHA256:")?..)?.get(..nobody.len()));
     let shown = shown.ok_or_else(|| ControllerError::failed(format!("{name}: {refusal}")))?;
     let question = format!(
         "{} shows the host key\n  {shown}\nIts console shows its own with: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub\nAre they the same?",
