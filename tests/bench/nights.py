@@ -37,7 +37,9 @@ with.paths = ["{TOP}/data"]
 
 
 def restic(*words: str) -> list[str]:
-    return subprocess.run(["restic", *words], env=os.environ | ENV, check=True, capture_output=True, text=True).stdout.split()
+    return subprocess.run(
+        ["restic", *words], env=os.environ | ENV, check=True, capture_output=True, text=True
+    ).stdout.split()
 
 
 def multiply() -> None:

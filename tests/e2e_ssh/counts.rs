@@ -221,9 +221,9 @@ fn the_journal_waits_for_the_disk_once_for_each_change() {
     let journal = w20.env.journal();
     let intended = journal.iter().filter(|r| matches!(r.event, Event::Intended { .. })).count();
     assert!(intended >= 19, "each change is in the journal before it is made: {intended}");
-    // The first and the last event; the way to the journal, which has two folders; the runbook beside it, and its name; once for this
-    // installation, its key.
-    const START: usize = 6;
+    // The first and the last event; the way to the journal, which has two folders; the runbook beside it, and its name; the host's
+    // lock; once for this installation, its key.
+    const START: usize = 7;
     const KEY: usize = 2;
     assert!((intended..=intended + START + KEY).contains(&first), "{first} times for {intended} changes");
 

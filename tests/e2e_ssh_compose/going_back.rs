@@ -224,7 +224,9 @@ fn neighbours_keep_their_network_and_their_data_and_no_restore_buries_another() 
     let (env, docker) = (&house.env, start_photos(&house));
     docker.sudo("cd /srv/photos; mkdir inner; touch inner/compose.yaml inner/old");
     house.exec("compose-save", &[]).ok();
-    docker.sudo(&format!("docker run -d --name guest --stop-signal KILL --network container:photos-app-1 {LAB_REGISTRY}/busy:1"));
+    docker.sudo(&format!(
+        "docker run -d --name guest --stop-signal KILL --network container:photos-app-1 {LAB_REGISTRY}/busy:1"
+    ));
     env.run(&["restore", "/srv/photos/data/cat", "--yes"]).ok();
     docker.sudo("docker exec photos-app-1 true; [ $(docker inspect -f '/proc/{{.State.Pid}}/ns/net' guest photos-app-1 | xargs readlink | uniq | wc -l) = 1 ]");
     env.run(&["restore", "photos", "--plan"]).code(1).nowhere("no outputs");

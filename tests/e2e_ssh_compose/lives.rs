@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::panic::catch_unwind;
 use std::time::{Duration, Instant};
 
-use runbook_tests::{LOGIN_FREE, cheapen_restic_key, seed, soak_seeds};
+use runbook_tests::{LOGIN_FREE, cheapen_restic_key, soak_seeds};
 
 use self::home::{CHECK, COPY, FIRST, Home, PROVE, PULL, SAVE};
 use crate::evening::sh;
@@ -24,9 +24,6 @@ const APPS: [&str; 3] = ["photos", "wiki", "notes"];
 
 /// The least number of nights, in the soak and in an ordinary test run.
 const NIGHTS: [usize; 2] = [15, 6];
-
-/// The number of lives of which an ordinary test run begins one.
-const SLICE: u64 = 2;
 
 const RECOVER: [&str; 3] = ["exec", "compose-host.toml", "--abandon"];
 const REPAIR: [&str; 5] = ["exec", "repository-check.toml", "--var", "repair=true", "--yes"];
@@ -292,8 +289,7 @@ fn live(seed: u64, nights: usize) {
 
 #[test]
 fn a_home_keeps_its_data() {
-    let own = seed() as u64 % SLICE;
-    let (seeds, nights) = soak_seeds().map_or((own..own + 1, NIGHTS[1]), |seeds| (seeds, NIGHTS[0]));
+    let (seeds, nights) = soak_seeds().map_or((0..1, NIGHTS[1]), |seeds| (seeds, NIGHTS[0]));
     let failed = Vec::from_iter(seeds.filter(|seed| catch_unwind(|| live(*seed, nights)).is_err()));
     assert!(failed.is_empty(), "these seeds failed (cargo xtask soak lives SEED..NEXT): {failed:?}");
 }

@@ -3,8 +3,10 @@
 //! The user's own keys are never copied. Host keys are read on each host, through the login that the user has.
 
 use runbook_language::plan::Host;
+use runbook_traits::backend::Secrets;
 
 use crate::error::ControllerError;
+use crate::frontend::Frontend;
 use crate::inventory::Inventory;
 use crate::reader::TargetReader;
 use crate::setup::{SetupBuilder, table};
@@ -74,6 +76,22 @@ pub(crate) async fn route(
         hops.push(Hop { name, login, host_keys });
     }
     Ok(hops)
+}
+
+/// Returns the fingerprint of the key that answers at a host's address, without a login. Nothing vouches for it.
+pub(crate) async fn shown_host_key(
+    name: &str,
+    mut inventory: Inventory,
+    frontend: &Frontend,
+) -> Result<String, ControllerError> {
+    // No key has this fingerprint, and the refusal names those that the machine has.
+    let nobody = format!("SHA256:{}", "A".repeat(43));
+    inventory.hosts.get_mut(name).into_iter().for_each(|host| host.host_key = Some(nobody.clone()));
+    let reader = TargetReader::new(inventory, Secrets([].into()), frontend);
+    let refusal = reader.script(name, &["true"], false).await.err().map(|it| it.to_string()).unwrap_or_default();
+    reader.close().await;
+    let shown = refusal.split_once(&nobody).and_then(|(own, _)| own.get(own.find("SHA256:")?..)?.get(..nobody.len()));
+    shown.map(str::to_owned).ok_or_else(|| ControllerError::failed(format!("{name}: {refusal}")))
 }
 
 /// Picks the public keys out of a host's output, without their comments.

@@ -18,8 +18,8 @@ use crate::known_inputs::known_inputs;
 use crate::load::{self, FileCheck};
 use crate::session::{self, Session, SessionRequest, StepSelection};
 use crate::setup::{self, Setup, SetupBuilder};
-use crate::{clock, run_folders, status};
 use crate::steps::walk;
+use crate::{clock, run_folders, status};
 
 pub use listing::{BackupEntry, BackupListing, BackupQuery, ListedNight, Recipe};
 
@@ -70,7 +70,11 @@ fn refuse_second_attempt(name: &str, what: &str) -> Result<(), ControllerError> 
     let Some(run) = run_folders::names()?.into_iter().find(|run| run.contains(name)) else { return Ok(()) };
     let is_recent = run_folders::read(&run)?.last().is_some_and(|it| clock::now_ms().abs_diff(it.at) < 86_400_000);
     let history = run_folders::history(&run)?;
-    if is_recent && !history.is_complete() && history.verb != Some(Verb::Undo) && history.in_effect(false).next().is_some() {
+    if is_recent
+        && !history.is_complete()
+        && history.verb != Some(Verb::Undo)
+        && history.in_effect(false).next().is_some()
+    {
         return Err(ControllerError::refused(format!("an earlier restore of {what} has stopped halfway"))
             .hint(format!("runbook resume {run} finishes it"))
             .hint(format!("runbook undo {run} returns to the state before it")));

@@ -42,6 +42,7 @@ pub(crate) struct TargetLocks {
     folder: PathBuf,
     run: String,
     held: Vec<PathBuf>,
+    flush: std::thread::JoinHandle<std::io::Result<()>>,
 }
 
 /// A target that can be locked.
@@ -101,12 +102,13 @@ impl TargetLocks {
         }
         // After a power cut, these files lead to the unfinished run. They are flushed while it logs in.
         let written = held.clone();
-        std::thread::spawn(move || written.iter().try_for_each(|path| File::open(path)?.sync_all()));
-        Ok(Self { folder, run: run.to_owned(), held })
+        let flush = std::thread::spawn(move || written.iter().try_for_each(|path| File::open(path)?.sync_all()));
+        Ok(Self { folder, run: run.to_owned(), held, flush })
     }
 
     /// Releases the locks, unless `keep` says that the run is unfinished and nobody else may use its targets.
     pub(crate) fn release(self, keep: bool) {
+        drop(self.flush.join());
         let Ok(_guard) = guard(&self.folder) else { return };
         if keep {
             return;

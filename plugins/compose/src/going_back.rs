@@ -6,7 +6,6 @@
 pub(crate) mod path;
 pub(crate) mod stack;
 
-use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
 use crate::catalog::Catalog;
@@ -51,13 +50,12 @@ fn carry_out(
     key: Key,
     night: &str,
     accept: &[String],
-    subject: &str,
+    (label, subject): (&str, &str),
     decide: impl FnOnce(&Comparison<'_>) -> Result<Decision>,
 ) -> Result<Vec<String>> {
     let machine = Machine::target("host")?;
     let (site, _) = Site::even_in_a_plan(&machine, kit::ASIDE)?;
-    let stamp = time::format(time::now()).replace(['-', ':'], "");
-    let name = run::baseline("name", &format!("before-{stamp}-{:.30}", crate::survey::folder_name(subject)))?;
+    let name = format!("before-{label}-{}", crate::survey::folder_name(subject));
     let (repository, folder) = (Repository::new(&site, key), format!("{NOTES}/{name}"));
     let stages = Job::of("look_stages", [&folder]);
     let reached = site.lines(stages.clone())?.len();
@@ -77,7 +75,7 @@ fn carry_out(
         decision = decide(&Comparison { site, repository, all, night, catalog, docker, mounts, name, folder })?;
     }
     let Decision { prepare, replace, undo, staying, outcome } = run::baseline("decision", &decision)?;
-    ensure!(!replace.1.is_empty(), "{folder} belongs to another restore: repeat this one");
+    ensure!(reached == 2 || !replace.1.is_empty(), "another run has begun {folder}: resume or undo it");
 
     let [prepared, begun, finished] = ["prepared", "begun", "finished"].map(|it| format!("{folder}/{it}"));
     let mark = |marker: &str| Job::of("note_reached", [&folder, marker]);

@@ -177,11 +177,10 @@ impl HomeDescription {
                 && let Some(hop) = access::route("", host, inventory, &reader).await.ok().and_then(|mut it| it.pop())
             {
                 let keys = hop.known_hosts("");
-                host_key = keys
-                    .lines()
-                    .max_by_key(|it| it.contains("ed25519"))
-                    .and_then(|it| SignerKey::parse(it.trim()).ok())
-                    .map(|it| it.fingerprint());
+                // A host may also have keys that its server doesn't use.
+                let mut own = keys.lines().filter_map(|it| SignerKey::parse(it.trim()).ok());
+                let shown = access::shown_host_key(&host.name, inventory.clone(), frontend).await;
+                host_key = shown.ok().filter(|shown| own.any(|it| it.fingerprint() == *shown));
             }
             let numbers = (named.as_str(), port).to_socket_addrs().into_iter().flatten();
             let address = numbers.min_by_key(|it| it.is_ipv6()).map_or_else(|| named.clone(), |it| it.ip().to_string());

@@ -17,6 +17,9 @@ use crate::words::list;
 wanted_with_key! {
     /// The backup to take, as in `compose/restore`.
     night: String,
+    /// A word for the folder with the present state, such as today's date. A second run with the same one changes nothing.
+    #[input(pattern = "^[A-Za-z0-9_-]{1,40}$")]
+    label: String,
     /// The path that it had on the host, also if it's in a volume, or the dump of a database.
     path: String,
     /// Another path for it, at which nothing may be yet. If empty, it replaces what is in its place.
@@ -31,7 +34,10 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     for path in [&wanted.path, &wanted.to].into_iter().filter(|it| !it.is_empty()) {
         ensure!(is_usable(path) && path != "/" && *path == join("/", path), "{path:?} is no plain, absolute path");
     }
-    carry_out(wanted.key(), &wanted.night, &wanted.accept, &wanted.path, |it| it.decide_on_path(&wanted)).map(drop)
+    carry_out(wanted.key(), &wanted.night, &wanted.accept, (&wanted.label, &wanted.path), |it| {
+        it.decide_on_path(&wanted)
+    })
+    .map(drop)
 }
 
 /// A place or a dump.
@@ -83,7 +89,9 @@ impl Comparison<'_> {
         self.check_room(&[(target.clone(), bytes)])?;
         let mut fetch = self.fetch(path, &pieces, &aside)?.then("check_arrived").args([&fetched, &name]);
         fetch = fetch
-            .then("drop_fetched").arg(&fetched).args(staying.iter().map(|it| &it[target.len()..]))
+            .then("drop_fetched")
+            .arg(&fetched)
+            .args(staying.iter().map(|it| &it[target.len()..]))
             .then("flush_disk_of")
             .arg(&aside);
 
@@ -99,7 +107,11 @@ impl Comparison<'_> {
         let mut users = Vec::from_iter(users.map(|it| it.0));
         // One that runs in another's network loses it, unless it's started again after that one.
         let is_inside = |it: &&Container| {
-            it.is_running() && it.namespace_owners().filter_map(|it| self.docker.container(it)).any(|owner| users.iter().any(|it| it.id == owner.id))
+            it.is_running()
+                && it
+                    .namespace_owners()
+                    .filter_map(|it| self.docker.container(it))
+                    .any(|owner| users.iter().any(|it| it.id == owner.id))
         };
         let inside = Vec::from_iter(self.docker.containers.iter().filter(is_inside));
         users.extend(inside);

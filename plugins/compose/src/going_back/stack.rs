@@ -20,6 +20,9 @@ use crate::words::list;
 wanted_with_key! {
     /// The backup that the stack goes back to, as in `compose/restore`.
     night: String,
+    /// A word for the folder with the present state, such as today's date. A second run with the same one changes nothing.
+    #[input(pattern = "^[A-Za-z0-9_-]{1,40}$")]
+    label: String,
     /// The name of the stack.
     stack: String,
     /// Paths and volumes that stay as they are. So do those that other stacks share, or that the backup lacks.
@@ -39,7 +42,8 @@ pub(crate) struct SetAside {
 
 pub(crate) fn converge(wanted: Wanted) -> Result<SetAside> {
     let decide = |it: &Comparison<'_>| it.decide_on_stack(&wanted);
-    carry_out(wanted.key(), &wanted.night, &wanted.accept, &wanted.stack, decide).map(|staying| SetAside { staying })
+    carry_out(wanted.key(), &wanted.night, &wanted.accept, (&wanted.label, &wanted.stack), decide)
+        .map(|staying| SetAside { staying })
 }
 
 impl Comparison<'_> {
@@ -234,9 +238,14 @@ impl Comparison<'_> {
             reasons.insert(source.clone(), format!("{} only reads it", stack.name));
         }
         // Docker knows nothing of a stack that is down.
-        let inner = stack.project.as_ref().map(|it| self.site.lines(Job::of("look_inner_projects", [&it.folder]))).transpose()?;
+        let inner = stack
+            .project
+            .as_ref()
+            .map(|it| self.site.lines(Job::of("look_inner_projects", [&it.folder])))
+            .transpose()?;
         let is_its_own = |folder: &String| {
-            paths.iter().any(|it| is_in(it, folder)) || own.iter().any(|it| is_in(folder, &it.1) || is_in(&it.1, folder))
+            paths.iter().any(|it| is_in(it, folder))
+                || own.iter().any(|it| is_in(folder, &it.1) || is_in(&it.1, folder))
         };
         let inner = inner.into_iter().flatten().filter(|it| !is_its_own(it));
         reasons.extend(inner.map(|it| (it, "it has a Compose file of its own".to_owned())));

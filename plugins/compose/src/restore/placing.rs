@@ -151,7 +151,9 @@ impl<'a> Restore<'a> {
             };
             let mut job = Job::new("check_fetched").arg(&from).arg(to).and(Self::note(MOVING, filled.clone()));
             // Old files must not appear among data that don't go back.
-            for kept in self.staying.iter().flatten().filter(|it| is_below(it, to) && !filled.clone().any(|own| is_in(own, it))) {
+            for kept in
+                self.staying.iter().flatten().filter(|it| is_below(it, to) && !filled.clone().any(|own| is_in(own, it)))
+            {
                 job.add("drop_fetched", [&from, &kept[to.len()..]]);
             }
             let job = match (self.has_rebooted, self.notes.is(to, MOVING)) {

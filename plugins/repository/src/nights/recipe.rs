@@ -38,9 +38,12 @@ impl Found<'_> {
             (with["name"], with["accept"]) = (json!(night.host), json!(accept));
             json!({ "id": id, "uses": uses, "with": with })
         };
-        let fetch = |path: &str, to: &str| step("restore", "compose/restore-path", json!({ "path": path, "to": to }));
+        let label = time::format(time::now()).replace(['-', ':'], "");
+        let fetch = |path: &str, to: &str| {
+            step("restore", "compose/restore-path", json!({ "path": path, "to": to, "label": label }))
+        };
         let existing = if is_beside { "refuse" } else { "replace" };
-        let mut with = json!({ "tags": [], "existing": existing, "again": time::now().to_string() });
+        let mut with = json!({ "tags": [], "existing": existing, "again": label });
         match (item.kind, contents.catalog.is_null()) {
             (ItemKind::Stack, _) if is_beside => {
                 recipe.steps.extend(self.parts().iter().map(|(path, name)| fetch(path, &format!("{to}/{name}"))));
@@ -49,7 +52,11 @@ impl Found<'_> {
                 let mut restore = step("restore", "compose/restore", json!({ "only": [item.name] }));
                 restore["takes"] = json!(["staying"]);
                 recipe.steps = vec![
-                    step("set_aside", "compose/set-aside", json!({ "stack": item.name, "keep": wanted.keep })),
+                    step(
+                        "set_aside",
+                        "compose/set-aside",
+                        json!({ "stack": item.name, "keep": wanted.keep, "label": label }),
+                    ),
                     restore,
                 ];
             }

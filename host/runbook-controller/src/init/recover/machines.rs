@@ -1,13 +1,12 @@
 //! Asks where machines are, and whether they are the ones that answer there.
 
 use runbook_language::plan::Host;
-use runbook_traits::backend::Secrets;
 use toml::{Table, Value};
 
+use crate::access;
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::inventory::Inventory;
-use crate::reader::TargetReader;
 use crate::recoveries::hosts_file;
 use crate::setup::table;
 
@@ -52,19 +51,12 @@ fn host(name: &str, keys: &Table) -> (String, Host) {
 pub(super) async fn pin_host_key(name: &str, keys: &mut Table, frontend: &Frontend) -> Result<(), ControllerError> {
     keys.retain(|key, _| !["host_key", "known_hosts", "addresses"].contains(&key));
     let hosts = hosts_file::hosts().into_iter().map(|it| host(&it, &hosts_file::host(&it)));
-    // No key has this fingerprint, and the refusal names those that the machine has.
-    let nobody = format!("SHA256:{}", "A".repeat(43));
-    let unknown = Host { host_key: Some(nobody.clone()), ..host(name, keys).1 };
     let inventory = Inventory {
-        hosts: hosts.chain([(name.to_owned(), unknown)]).collect(),
+        hosts: hosts.chain([host(name, keys)]).collect(),
         home: crate::dirs::home(),
         ..Inventory::default()
     };
-    let reader = TargetReader::new(inventory, Secrets([].into()), frontend);
-    let refusal = reader.script(name, &["true"], false).await.err().map(|it| it.to_string()).unwrap_or_default();
-    reader.close().await;
-    let shown = refusal.split_once(&nobody).and_then(|(own, _)| own.get(own.find("SHA256:")?..)?.get(..nobody.len()));
-    let shown = shown.ok_or_else(|| ControllerError::failed(format!("{name}: {refusal}")))?;
+    let shown = access::shown_host_key(name, inventory, frontend).await?;
     let question = format!(
         "{} shows the host key\n  {shown}\nIts console shows its own with: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub\nAre they the same?",
         login_of(keys)
