@@ -137,6 +137,12 @@ fn servers_with_logins_need_no_editor() {
 
     let saved = docker.sudo(&format!("date > /srv/photos/data/new; {SUMS}"));
     job(&house, "compose-save", true);
+    // The lab's sshd has its keys in a place of its own, so at first nothing shows whom the keeper lets in.
+    env.run(&["status", "--json"]).nowhere("a saved host: yes");
+    sh(
+        house.lab.host("h2"),
+        "mkdir -p /root/.ssh; cd /root/.ssh; ssh-keygen -qN '' -f own; cp own.pub authorized_keys",
+    );
     job(&house, "repository-copy", true);
     env.run(&["status", "--refresh", "--json"]).ok().stdout_has("a saved host: yes; the loss of the house: yes");
 

@@ -40,8 +40,8 @@ fn work_and_state_stay_flat() {
     }
     let [_, (logins, early), .., (last_logins, late)] = fifths[..] else { unreachable!() };
     assert!(last_logins <= logins * 11 / 10 && late[0] <= early[0] * 13 / 10, "{fifths:?}");
-    // Retention itself keeps more with each month of the first year.
-    assert!(late.iter().zip(early).all(|(late, early)| *late <= early * 22 / 10), "{fifths:?}");
+    // Retention itself keeps more with each month of the first year, and the copy keeps each month's state.
+    assert!(late[1] <= early[1] * 2 && late[2] <= early[2] * 2 && late[3] <= 12 * late[2], "{fifths:?}");
 
     let saved = home.sh("digest notes");
     home.replace_nas();
