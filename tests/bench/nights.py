@@ -3,6 +3,7 @@
 import os
 import shutil
 import subprocess
+import time
 
 import hosts
 import measure
@@ -13,7 +14,8 @@ from measure import Sample
 from places import SMOKE, STATE, Wrong, ours, program
 
 NIGHTS = 4 if SMOKE else 365
-TOP = STATE / "nights"
+# A host remembers its repositories, and refuses to begin one anew.
+TOP = STATE / "nights" / str(int(time.time()))
 ENV = {
     "RESTIC_PASSWORD": "benchmark",
     "RESTIC_REPOSITORY": str(TOP / "repository"),
@@ -43,17 +45,21 @@ def restic(*words: str) -> list[str]:
 
 
 def multiply() -> None:
-    """Doubles the snapshots until there are enough. Each copy lacks another file, and so has folders of its own."""
+    """Doubles the snapshots until there are enough. All have the same files."""
     for number in range(NIGHTS):
-        ids = restic("list", "snapshots", "--quiet")
-        if len(ids) >= NIGHTS:
+        before = {it: it.read_bytes() for it in (TOP / "repository/snapshots").iterdir()}
+        if len(before) >= NIGHTS:
             return
-        restic("rewrite", "--exclude", f"{TOP}/data/{number}", *ids[: NIGHTS - len(ids)])
+        # A new tag makes a new snapshot, and removes the old one.
+        restic("tag", "--add", f"copy-{number}", *[it.name for it in before][: NIGHTS - len(before)])
+        for path, content in before.items():
+            if not path.exists():
+                path.write_bytes(content)
 
 
 def run(runs: int) -> bool:
     """Measures and prints."""
-    shutil.rmtree(TOP, ignore_errors=True)
+    shutil.rmtree(TOP.parent, ignore_errors=True)
     (TOP / "data").mkdir(parents=True)
     for number in range(1000):
         (TOP / "data" / str(number)).write_bytes(os.urandom(10_000))
