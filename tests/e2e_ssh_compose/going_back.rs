@@ -77,8 +77,11 @@ fn a_bad_update_goes_back_and_forward_again() {
     assert_eq!(state(&docker), new);
 
     // The night after the update has it, and the one after the way back raises no alarm.
+    docker.sudo(&format!(
+        "{SQL} 'insert into orders select generate_series(1, 499)'; cd /srv/shop/uploads; seq 150 | split -l 1"
+    ));
     env.run(&["backup", "shop"]).ok();
-    let listed = env.run(&["snapshots", "shop", "--json"]).ok().stdout_has("+1 row, shop has a new shop");
+    let listed = env.run(&["snapshots", "shop", "--json"]).ok().stdout_has("+500 rows, shop has a new shop");
     let listed: serde_json::Value = serde_json::from_str(&listed.stdout).expect("it is JSON");
     env.run(&["restore", "shop", listed["nights"][0]["id"].as_str().expect("it has one"), "--yes"]).ok();
     env.run(&["backup"]).ok();
@@ -240,4 +243,54 @@ fn neighbours_keep_their_network_and_their_data_and_no_restore_buries_another() 
     env.run(&["undo"]).ok();
     assert_eq!(docker.sudo("docker exec photos-app-1 cat /data/cat"), "now");
     env.run(&["restore", "photos", "--yes"]).ok();
+}
+
+#[test]
+fn changes_to_the_host_since_the_night_are_respected() {
+    let house = House::new();
+    let (env, docker) = (&house.env, start_photos(&house));
+    docker.sudo(
+        "mkdir -p /mnt/a /mnt/b /mnt/disk; mount -t tmpfs none /mnt/disk; mkdir /mnt/disk/c; cd /srv/photos
+         echo old | tee /mnt/a/old /mnt/b/old /mnt/disk/c/old
+         sed -i 's|:/data|&, /mnt/a:/a, /mnt/b:/b, /mnt/disk/c:/c|' compose.yaml; docker compose up -d",
+    );
+    house.exec("compose-save", &[]).ok();
+    let add_stack_that_is_down = |name: &str, mount: &str| {
+        docker.sudo(&format!(
+            "mkdir /srv/{name}; cd /srv/{name}; echo TOP=/mnt > .env; echo new > /mnt/{name}/new
+             echo 'services: {{app: {{image: {LAB_REGISTRY}/busy:1, volumes: [{mount}:/data]}}}}' > compose.yaml"
+        ))
+    };
+    // Only a later night knows the first stack's path, and no night knows the second stack.
+    add_stack_that_is_down("a", "$TOP/a");
+    docker.sudo("cd /srv/photos; mv data /mnt/big; ln -s /mnt/big data; docker compose restart");
+    house.exec("compose-save", &[]).ok();
+    add_stack_that_is_down("b", "/mnt/b");
+    let listed = env.run(&["snapshots", "photos", "--json"]).ok();
+    let listed: serde_json::Value = serde_json::from_str(&listed.stdout).expect("it is JSON");
+    for night in [1, 0] {
+        env.run(&["restore", "photos", listed["nights"][night]["id"].as_str().expect("it has one"), "--yes"]).ok();
+        assert_eq!(docker.sudo("docker exec photos-app-1 sh -c 'test -s /data/cat && cat /a/new /b/new'"), "new\nnew");
+    }
+    let below = docker.sudo("docker stop photos-app-1 >&2; umount /mnt/disk; find /mnt/disk");
+    env.run(&["restore", "/mnt/disk/c", "--yes"]).code(1).stderr_has("isn't mounted");
+    assert_eq!(docker.sudo("find /mnt/disk"), below);
+}
+
+#[test]
+fn an_undone_rollback_excuses_no_loss() {
+    let house = House::new();
+    let (env, docker) = (&house.env, start_photos(&house));
+    house.exec("compose-save", &[]).ok();
+    docker.sudo("cd /srv/photos/data; seq 150 | split -l 1");
+    house.exec("compose-save", &[]).ok();
+    let listed = env.run(&["snapshots", "photos", "--json"]).ok();
+    let listed: serde_json::Value = serde_json::from_str(&listed.stdout).expect("it is JSON");
+    let restore = ["restore", "/srv/photos/data", listed["nights"][0]["id"].as_str().expect("it has one"), "--yes"];
+    env.run(&restore).ok();
+    env.run(&["undo"]).ok();
+    docker.sudo("rm /srv/photos/data/x*");
+    house.exec("compose-save", &[]).code(1);
+    env.run(&restore).ok();
+    house.exec("compose-save", &[]).ok();
 }

@@ -15,6 +15,18 @@ look_inner_projects() {
   [ ! -d "$1" ] || find "$1" -mindepth 2 -maxdepth 4 \( -name 'compose.y*ml' -o -name 'docker-compose.y*ml' \) -printf '%h\n'
 }
 
+# Prints each path that a Compose file in a folder beside the stack's mounts, with that file: FOLDER PATH...
+look_mounted_by_neighbours() {
+  own=$1
+  shift
+  for file in "${own%/*}"/*/compose.y*ml "${own%/*}"/*/docker-compose.y*ml; do
+    if [ ! -f "$file" ] || [ "$(realpath -- "${file%/*}")" = "$(realpath -m -- "$own")" ]; then continue; fi
+    for path; do
+      ! sed "s/#.*//; s/[[,\"']/ /g" "$file" | grep -qF -e " $path:" -e " $path/:" || printf '%s\t%s\n' "$path" "$file"
+    done
+  done
+}
+
 look_mount_settings() { docker container inspect --format '{{json .HostConfig.Mounts}}' "$1"; }
 
 # Ends the job unless a marker is there.

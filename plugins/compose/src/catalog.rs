@@ -465,7 +465,11 @@ impl Catalog {
             self.stacks.into_iter().partition(|it| chosen.contains(&it.name));
         self.stacks = stacks;
         self.other_servers.extend(others.into_iter().flat_map(|stack| stack.servers));
-        self.ledger.items.values_mut().filter(|it| it.groups.is_disjoint(&chosen)).for_each(|it| it.suspect = None);
+        self.ledger
+            .items
+            .values_mut()
+            .filter(|it| it.groups.is_disjoint(&chosen))
+            .for_each(|it| (it.suspect, it.peak) = (None, None));
         // A place inside a chosen one is a part of it.
         let roots: Vec<String> =
             self.places.iter().filter(|it| !it.stacks.is_disjoint(&chosen)).map(|it| it.path.clone()).collect();
@@ -517,7 +521,9 @@ impl Catalog {
 
     /// Returns the measure that the copy of a place has to meet.
     pub(crate) fn expected(&self, place: &Place) -> Option<&Measure> {
-        let measure = self.ledger.items.get(&self.describe(&place.path)).filter(|_| !place.is_excluded)?.expected()?;
+        // A link may have the record of the folder that was in its place.
+        let is_measured = !place.is_excluded && place.kind != PlaceKind::Link;
+        let measure = self.ledger.items.get(&self.describe(&place.path)).filter(|_| is_measured)?.expected()?;
         // The files of a server that was down are measured, but not restored if an earlier dump stands in for them.
         let mut skips = self.all_servers().flat_map(Server::skips).filter(|it| is_in(it.path(), &place.path));
         skips.all(|skip| measure.without.iter().any(|it| skip.pattern().ends_with(it))).then_some(measure)

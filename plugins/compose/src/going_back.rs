@@ -12,8 +12,8 @@ use crate::catalog::Catalog;
 use crate::docker::{Container, Docker};
 use crate::files::Mounts;
 use crate::jobs::{Job, NOTES, Site, kit};
-use crate::paths::{is_below, is_system, literal, rebase};
-use crate::repository::{Key, Repository, Snapshot, Snapshots, restic_error};
+use crate::paths::{is_below, is_in, is_system, literal, rebase};
+use crate::repository::{Key, Repository, Snapshot, Snapshots, backups, read_catalog, restic_error};
 use crate::restore::notes::Notes;
 use crate::words::{count, size};
 
@@ -37,6 +37,8 @@ struct Comparison<'a> {
     all: Snapshots,
     night: Snapshot,
     catalog: Catalog,
+    /// The catalog of the last night, which knows today's disks, and the stacks that are down.
+    latest: Catalog,
     docker: Docker,
     mounts: Mounts,
     /// The name of the folders with the present state.
@@ -71,8 +73,16 @@ fn carry_out(
             fail!("an earlier restore of {path} isn't finished: resume or undo it first");
         }
         let (docker, mounts) = (Docker::read([a, b, c, d, e])?, Mounts::read(mounts)?);
+        let later = backups(&all, &repository.key.name).next_back().filter(|it| it.id != night.id);
+        let latest = match later.map(|it| read_catalog(&repository, it, &all)) {
+            Some(Err(error)) if error.kind() == Kind::Failed => {
+                warn!("newer stacks that are down may share these data: {}", error.message());
+                catalog.clone()
+            }
+            read => read.unwrap_or_else(|| Ok(catalog.clone()))?,
+        };
         let (site, repository, name, folder) = (&site, &repository, &name, &folder);
-        decision = decide(&Comparison { site, repository, all, night, catalog, docker, mounts, name, folder })?;
+        decision = decide(&Comparison { site, repository, all, night, catalog, latest, docker, mounts, name, folder })?;
     }
     let Decision { prepare, replace, undo, staying, outcome } = run::baseline("decision", &decision)?;
     ensure!(reached == 2 || !replace.1.is_empty(), "another run has begun {folder}: resume or undo it");
@@ -153,6 +163,14 @@ impl Comparison<'_> {
     fn check_room(&self, needs: &[(String, u64)]) -> Result<()> {
         let unmounted = self.site.lines(Job::of("look_unmounted", needs.iter().map(|it| &it.0)))?;
         ensure!(unmounted.is_empty(), "{}: mount it first", unmounted.join("; "));
+        // A disk may be in no fstab.
+        for (path, _) in needs.iter().filter(|_| self.latest.docker_id == self.docker.id) {
+            let disk = self.latest.places.iter().rfind(|it| is_in(path, &it.path)).map_or("", |it| &it.disk);
+            ensure!(
+                disk.is_empty() || self.mounts.has(disk),
+                "the disk at {disk} isn't mounted: mount it first, or name another place with `--to`"
+            );
+        }
         for disk in std::collections::BTreeSet::from_iter(needs.iter().map(|it| self.mounts.point_of(&it.0))) {
             let own = needs.iter().filter(|it| self.mounts.point_of(&it.0) == disk);
             let bytes = own.map(|it| it.1).fold(0, u64::saturating_add);

@@ -6,6 +6,7 @@ mod dumps;
 mod images;
 mod items;
 mod moment;
+mod rollbacks;
 mod snapshots;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -145,6 +146,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
             items.extend(tonight.still_suspect(&items, earlier.catalog));
         }
         let ledger = &mut picture.catalog.ledger;
+        rollbacks::follow(&repository, &snapshots, &items, ledger)?;
         ledger.add_night(&host, &items, &wanted.answers)?;
         findings.alarms.extend(ledger.alarms(&snapshots));
         picture.correct_estimates();

@@ -11,6 +11,7 @@ use crate::files;
 use crate::jobs::Job;
 use crate::paths::{is_below, is_in, is_usable, join, literal, parent, rebase};
 use crate::repository::{QUIET_TAG, wanted_with_key};
+use crate::restore::notes::DONE;
 use crate::survey::folder_name;
 use crate::words::list;
 
@@ -130,8 +131,11 @@ impl Comparison<'_> {
         let mut replace =
             if is_beside { Job::of("make_own_folder", [&above]) } else { Job::of("make_parents", [&fetched, &target]) };
         replace = replace.and(swap("swap_in"));
+        let mut undo = swap("swap_back");
         for piece in pieces.iter().filter(|it| !is_beside && is_in(it.path, path)) {
-            replace.add("note_restored", [&piece.stored.snapshot, &rebase(piece.path, path, &target)]);
+            let place = rebase(piece.path, path, &target);
+            replace.add("note_restored", [&piece.stored.snapshot, &place]);
+            undo.add("note_state", [DONE, &place]);
         }
         let release = if users.is_empty() { Job::default() } else { Job::new("release_containers") };
 
@@ -145,7 +149,7 @@ impl Comparison<'_> {
         Ok(Decision {
             prepare: (format!("fetch {name} from {}", self.night.said()), fetch),
             replace: (summary, replace.and(release.clone())),
-            undo: swap("swap_back").and(release).then("say_note").arg(note),
+            undo: undo.and(release).then("say_note").arg(note),
             staying: Vec::new(),
             outcome,
         })

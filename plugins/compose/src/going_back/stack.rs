@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use runbook_sdk::prelude::*;
 
 use super::{Comparison, Decision, carry_out};
-use crate::catalog::{Place, Server, Stack};
+use crate::catalog::{Place, PlaceKind, Server, Stack};
 use crate::docker::{Container, Volume};
 use crate::jobs::{Job, NOTES};
 use crate::paths::{is_below, is_in, is_own, outermost};
@@ -81,6 +81,12 @@ impl Comparison<'_> {
         let dumps =
             stack.servers.iter().flat_map(Server::stored).map(|it| (NOTES.to_owned(), it.bytes.saturating_mul(2)));
         self.check_room(&Vec::from_iter(needs.chain(dumps)))?;
+
+        let folders = going.iter().filter(|it| it.0.kind == PlaceKind::Folder).filter_map(|it| it.1.as_deref());
+        for (path, real) in crate::files::resolve(self.site, &Vec::from_iter(folders))?.iter().filter(|it| it.0 != it.1)
+        {
+            warn!("{path} leads to {real} today, and was a real folder on that night. Look at both afterwards");
+        }
 
         // An anonymous volume would be left without its container, for the next `docker volume prune`.
         let anonymous = own.iter().flat_map(|it| &it.mounts).filter_map(|it| self.docker.volume(&it.name));
@@ -222,9 +228,27 @@ impl Comparison<'_> {
             let is_theirs = !place.stacks.contains(&stack.name)
                 || other.and_then(|it| self.catalog.stack(it)).is_some_and(|it| it.is_defined_by(&place.path));
             reasons.extend(self.today(&place.path).zip(other.filter(|_| is_theirs).map(|it| format!("{it} uses it"))));
-            let is_idle = |it: &&String| self.docker.containers.iter().all(|own| stack_of(&self.docker, own) != **it);
-            let idle = other.filter(is_idle).filter(|it| self.catalog.stack(it).is_some_and(|it| it.as_of.is_none()));
-            reasons.extend(self.today(&place.path).zip(idle.map(|it| format!("{it} uses it"))));
+        }
+        for catalog in [&self.catalog, &self.latest] {
+            let is_down = |name: &&String| {
+                **name != stack.name
+                    && self.docker.containers.iter().all(|it| stack_of(&self.docker, it) != **name)
+                    && catalog.stack(name).is_some_and(|it| it.as_of.is_none())
+            };
+            for place in &catalog.places {
+                reasons.extend(
+                    self.today(&place.path).zip(place.stacks.iter().find(is_down).map(|it| format!("{it} uses it"))),
+                );
+            }
+        }
+        if let Some(project) = &stack.project {
+            let job = Job::of("look_mounted_by_neighbours", [&project.folder])
+                .args(paths.iter().filter(|it| !is_private(it)));
+            for (path, file) in self.site.lines(job)?.iter().filter_map(|it| it.split_once('\t')) {
+                if !stack.definition.contains_key(file) {
+                    reasons.entry(path.to_owned()).or_insert_with(|| format!("{file} mounts it"));
+                }
+            }
         }
         let (own, others): (Vec<_>, Vec<_>) =
             self.users()?.into_iter().partition(|it| stack_of(&self.docker, it.0) == stack.name);
