@@ -218,7 +218,7 @@ fn a_runbook_of_ones_own_gets_the_commands_too() {
     env.run(&["restore", "/srv/photos/data/cat", "--yes"]).ok();
     assert_eq!(docker.sudo(&format!("{SUMS} | grep -v before")), saved);
     env.run(&["undo"]).ok();
-    assert_eq!(docker.sudo("cat /srv/photos/data/cat"), "spoiled");
+    assert_eq!(docker.sudo("docker exec photos-app-1 cat /data/cat"), "spoiled");
 }
 
 #[test]

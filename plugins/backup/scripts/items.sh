@@ -89,12 +89,12 @@ for_each_of() {
 }
 
 note_container() {
-  is_running=$(containers container inspect -f '{{.State.Running}}' "$1") || fail "there is no container $1 here"
+  is_running=$(containers container inspect -f '{{.State.Running}}' "$1") || [ -n "${may_be_gone-}" ] || fail "there is no container $1 here"
   [ "$is_running" != true ] || echo "container $1" >> "$own/stopped"
 }
 
 note_service() {
-  systemctl cat "$1" > /dev/null || fail "there is no service $1 here"
+  systemctl cat "$1" > /dev/null || [ -n "${may_be_gone-}" ] || fail "there is no service $1 here"
   ! systemctl is-active --quiet "$1" || printf 'service %s\n' "$1" >> "$own/stopped"
 }
 
@@ -110,6 +110,13 @@ stop_users() {
     if [ "$user_kind" = container ]; then containers stop "$user"; else systemctl stop "$user"; fi < /dev/null > /dev/null
   done < "$own/stopped"
 }
+
+stop_remaining_users() { may_be_gone=yes; stop_users "$@"; }
+
+# The guard of a change that simply runs again after a crash.
+look_never() { false; }
+
+look_left_stopped() { [ ! -e "$own/stopped" ] || is_half_restored || echo stopped; }
 
 is_half_restored() { [ -n "$(ls "$own/half" 2> /dev/null)" ]; }
 

@@ -182,11 +182,18 @@ pub(crate) fn converge(input: Restore) -> Result<Restored> {
         warn!("an earlier restore of {} broke off in the middle: this finishes it", input.name);
     }
     let quiet = [input.stop_containers.as_slice(), input.stop_services.as_slice()].concat();
+    let stop = |function| {
+        let job = call(&input.name, function).arg("-containers").args(&input.stop_containers);
+        job.arg("-services").args(&input.stop_services)
+    };
     if !due.is_empty() && !quiet.is_empty() {
         repository.release_at_end(&quiet)?;
-        let stop = call(&input.name, "stop_users").arg("-containers").args(&input.stop_containers);
-        let stop = stop.arg("-services").args(&input.stop_services);
-        let stop = place.host.change(format!("stop {} meanwhile", quiet.join(", ")), USERS, &[stop])?;
+        let stop = place.host.change(format!("stop {} meanwhile", quiet.join(", ")), USERS, &[stop("stop_users")])?;
+        // The undo of each item stops them again, and this one comes after those.
+        let undo = place.host.change_command(USERS, &[call(&input.name, "release_all")])?;
+        let state = place.host.look_command(RESTORE, &[call(&input.name, "look_left_stopped")])?;
+        let never = place.host.look_command(RESTORE, &[call(&input.name, "look_never").arg(place.target(due[0].0))])?;
+        let stop = stop.with(|change| change.done_when(never.reads(["elsewhere"])).undo(undo).checked_by(state));
         stop.with(|change| change.repeats().alters([repository.facet()])).run_all()?;
     }
     let count = due.len();
@@ -205,7 +212,9 @@ pub(crate) fn converge(input: Restore) -> Result<Restored> {
             "half" => is_done()?,
             _ => place.host.look_command(RESTORE, &[place.job(item, "look_entries")])?,
         };
-        let (is_done, undo) = (is_done()?, place.host.change_command(RESTORE, &[place.job(item, "undo_item")])?);
+        let undo = if quiet.is_empty() { Job::default() } else { stop("stop_remaining_users") };
+        let undo = undo.and(place.job(item, "undo_item"));
+        let (is_done, undo) = (is_done()?, place.host.change_command(RESTORE, &[undo])?);
         let job = place.job(item, "restore_item").arg((count - index - 1).to_string());
         let job = job.arg(format!("{} {}", saved[index].files, saved[index].bytes)).args(&item.options);
         let batch = repository.site.long_change(summary, RESTORE, &[job])?;
