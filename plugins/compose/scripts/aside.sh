@@ -7,7 +7,9 @@ look_stages() { for stage in prepared finished; do [ ! -e "$1/$stage" ] || echo 
 look_changed_since() {
   since=$1
   shift
-  if [ -d "$1" ]; then find_in "$@" -- -type f -newerct "@$since" -printf .; else find "$1" -newerct "@$since" -printf .; fi | wc -c
+  exists "$1" || { echo 0; return; }
+  if [ -d "$1" ]; then find_in "$@" -- -type f -newerct "@$since" -printf .; else find "$1" -newerct "@$since" -printf .; fi > "$scratch.new"
+  wc -c < "$scratch.new"
 }
 
 # Prints the folders in a stack's folder that have a Compose file of their own.
@@ -21,8 +23,9 @@ look_mounted_by_neighbours() {
   shift
   for file in "${own%/*}"/*/compose.y*ml "${own%/*}"/*/docker-compose.y*ml; do
     if [ ! -f "$file" ] || [ "$(realpath -- "${file%/*}")" = "$(realpath -m -- "$own")" ]; then continue; fi
+    text=$(sed "s/#.*//; s/[[,\"']/ /g" "$file")
     for path; do
-      ! sed "s/#.*//; s/[[,\"']/ /g" "$file" | grep -qF -e " $path:" -e " $path/:" || printf '%s\t%s\n' "$path" "$file"
+      case $text in *" $path:"* | *" $path/:"*) printf '%s\t%s\n' "$path" "$file" ;; esac
     done
   done
 }

@@ -155,8 +155,9 @@ impl Comparison<'_> {
             Job::of("look_changed_since", [&self.night.seconds().to_string(), *path]).args(patterns)
         };
         let counts = self.site.look(kit::ASIDE, &Vec::from_iter(paths.iter().map(job)))?;
-        let files: u64 = counts.iter().filter_map(|it| it.lines.concat().trim().parse::<u64>().ok()).sum();
-        Ok(format!("{} changed since {}", count(files, "file"), self.night.minute()))
+        let files: Option<u64> = counts.iter().map(|it| it.lines.concat().trim().parse::<u64>().ok()).sum();
+        let files = files.map_or_else(|| "an unknown number of files".to_owned(), |it| count(it, "file"));
+        Ok(format!("{files} changed since {}", self.night.minute()))
     }
 
     /// Fails unless each disk is mounted, and has room for its bytes beside the present data.

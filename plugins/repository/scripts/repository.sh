@@ -8,10 +8,12 @@ look_size() {
   summary_number total_size
 }
 
-# Reads one small file. A large index may take too long, which says nothing: SNAPSHOT PATH
+# Reads one small file. restic loads the whole index for that: SNAPSHOT PATH
 look_sample() {
   [ -d "$RESTIC_CACHE_DIR" ] || set -- --no-cache "$@"
-  timeout -s KILL 30 restic --no-lock dump "$@" > /dev/null || [ $? = 137 ]
+  timeout -s KILL 300 restic --no-lock dump "$@" > /dev/null && return
+  [ $? != 137 ] || fail 'no answer came in five minutes'
+  return 1
 }
 
 # Prints `USER HOME` for each account, and for the scheduled jobs.
