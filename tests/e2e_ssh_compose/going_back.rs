@@ -49,6 +49,12 @@ fn state(docker: &DockerHost<'_>) -> String {
     ))
 }
 
+fn night(house: &House, what: &str, index: usize) -> String {
+    let listed = house.env.run(&["snapshots", what, "--json"]).ok();
+    let listed: serde_json::Value = serde_json::from_str(&listed.stdout).expect("it is JSON");
+    listed["nights"][index]["id"].as_str().expect("it has one").to_owned()
+}
+
 /// Saves the first version, and updates it. Returns both states.
 fn save_and_update(house: &House, docker: &DockerHost<'_>) -> [String; 2] {
     docker.sudo(&format!("REGISTRY={LAB_REGISTRY}\n{SHOP}"));
@@ -69,6 +75,8 @@ fn a_bad_update_goes_back_and_forward_again() {
     let (env, docker) = (&house.env, house.start_nas("h1"));
     let [old, new] = save_and_update(&house, &docker);
     house.exec("compose-host", &[]).ok().nowhere("Recovered");
+    env.run(&["report", "--html", "idle.html"]).ok();
+    env.other(&["cat", "idle.html"]).ok().stdout_has("Nothing was restored").nowhere("Recovered");
     env.at_a_terminal(&["restore", "shop"], &[("[y/n] ", "n")]).code(6).stdout_has("/srv/common stays");
     env.at_a_terminal(&["restore", "shop", "today"], &[("[y/n] ", "y")]).ok().nowhere("hush-");
     house.assert_no_secret_in_journal();
@@ -217,8 +225,18 @@ fn a_runbook_of_ones_own_gets_the_commands_too() {
     let saved = docker.sudo(&format!("{SUMS}; echo spoiled > cat"));
     env.run(&["restore", "/srv/photos/data/cat", "--yes"]).ok();
     assert_eq!(docker.sudo(&format!("{SUMS} | grep -v before")), saved);
+    let failing = "#!/bin/sh\n[ $1 != stop ] && exec /usr/bin/docker \"$@\"\necho out of order >&2; exit 1\n";
+    house.lab.host("h1").machine().put("/usr/local/bin/docker", failing, 0o755);
+    let said = env.run(&["undo"]).code(5).to_string();
+    assert!(said.contains("out of order") && said.len() < 3000, "{said}");
+    docker.sudo("rm /usr/local/bin/docker");
     env.run(&["undo"]).ok();
     assert_eq!(docker.sudo("docker exec photos-app-1 cat /data/cat"), "spoiled");
+
+    docker.sudo("seq 150 | split -l 1 - /srv/photos/data/x");
+    env.run(&["backup"]).ok();
+    env.run(&["restore", "/srv/photos", &night(&house, "/srv/photos", 0), "--yes"]).ok();
+    env.run(&["backup"]).ok();
 }
 
 #[test]
@@ -266,10 +284,8 @@ fn changes_to_the_host_since_the_night_are_respected() {
     docker.sudo("cd /srv/photos; mv data /mnt/big; ln -s /mnt/big data; docker compose restart");
     house.exec("compose-save", &[]).ok();
     add_stack_that_is_down("b", "/mnt/b");
-    let listed = env.run(&["snapshots", "photos", "--json"]).ok();
-    let listed: serde_json::Value = serde_json::from_str(&listed.stdout).expect("it is JSON");
-    for night in [1, 0] {
-        env.run(&["restore", "photos", listed["nights"][night]["id"].as_str().expect("it has one"), "--yes"]).ok();
+    for index in [1, 0] {
+        env.run(&["restore", "photos", &night(&house, "photos", index), "--yes"]).ok();
         assert_eq!(docker.sudo("docker exec photos-app-1 sh -c 'test -s /data/cat && cat /a/new /b/new'"), "new\nnew");
     }
     let below = docker.sudo("docker stop photos-app-1 >&2; umount /mnt/disk; find /mnt/disk");
@@ -281,16 +297,50 @@ fn changes_to_the_host_since_the_night_are_respected() {
 fn an_undone_rollback_excuses_no_loss() {
     let house = House::new();
     let (env, docker) = (&house.env, start_photos(&house));
-    house.exec("compose-save", &[]).ok();
+    house.exec("compose-save", &[r#"hold={"photos": "stop"}"#]).ok();
     docker.sudo("cd /srv/photos/data; seq 150 | split -l 1");
     house.exec("compose-save", &[]).ok();
-    let listed = env.run(&["snapshots", "photos", "--json"]).ok();
-    let listed: serde_json::Value = serde_json::from_str(&listed.stdout).expect("it is JSON");
-    let restore = ["restore", "/srv/photos/data", listed["nights"][0]["id"].as_str().expect("it has one"), "--yes"];
+    let restore = ["restore", "/srv/photos/data", &night(&house, "photos", 0), "--yes"];
     env.run(&restore).ok();
-    env.run(&["undo"]).ok();
+    env.run(&["undo", "--yes"]).ok();
     docker.sudo("rm /srv/photos/data/x*");
     house.exec("compose-save", &[]).code(1);
     env.run(&restore).ok();
     house.exec("compose-save", &[]).ok();
+}
+
+#[test]
+fn a_recovery_takes_what_has_gone_back() {
+    let house = House::new();
+    let (env, docker) = (&house.env, house.start_nas("h1"));
+    docker.sudo(&format!("REGISTRY={LAB_REGISTRY}\n{SHOP}\nseq 8 | split -l 1 - uploads/"));
+    install(&docker, 1);
+    let old = state(&docker);
+    let save = || house.exec("compose-save", &["images=local"]);
+    save().ok();
+    let first = night(&house, "shop", 0);
+    let flood = |more: &str| {
+        state(&docker);
+        docker.sudo(&format!(
+            "{SQL} 'insert into orders select generate_series(1, 499)'; seq 150 | split -l 1 - /srv/shop/uploads/cache/x; {more}"
+        ));
+        save().ok();
+        state(&docker);
+    };
+    flood(&format!("{SQL} 'create database more' -c '\\c more' -c 'create table t as select 1'"));
+    env.run(&["restore", "shop", &first, "--yes"]).ok();
+    save().ok();
+
+    flood("");
+    for part in ["shop-db-1/shop", "/srv/shop/uploads/cache"] {
+        env.run(&["restore", part, &first, "--yes"]).ok();
+    }
+    // The rollback of one folder excuses no loss beside it.
+    docker.sudo("mkdir /away; mv /srv/shop/uploads/a* /away");
+    save().code(1).stderr_has("/srv/shop/uploads has");
+    docker.sudo("mv /away/* /srv/shop/uploads");
+    save().ok();
+    docker.sudo("cd /srv/shop; docker compose down -v; rm -r /srv/shop");
+    house.exec("compose-host", &[]).ok();
+    assert_eq!(state(&docker), old);
 }

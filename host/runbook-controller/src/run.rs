@@ -15,9 +15,8 @@ use std::sync::Arc;
 use runbook_engine::drill::Faults;
 use runbook_engine::journal;
 use runbook_engine::run::SessionResult;
-use runbook_model::event::{Event, RunOutcome, StepOutcome, Verb};
+use runbook_model::event::{RunOutcome, Verb};
 use runbook_model::history::History;
-use runbook_model::manifest::description::PARTIAL;
 use runbook_report::report::Report;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -161,19 +160,5 @@ fn holds_targets(run: &str, ended: Option<&SessionResult>) -> bool {
 
 /// Returns the line about the recovery time. An unreadable journal is reported by the commands that need it.
 fn recovery_line(run: &str) -> Option<String> {
-    let records = run_folders::read(run).ok()?;
-    // Restoring steps have this output. The others may only have installed programs.
-    let restores = BTreeSet::from_iter(records.iter().filter_map(|it| match &it.event {
-        Event::StepFinished { outcome, outputs, .. } if outputs.get(PARTIAL).is_some() => {
-            Some(*outcome == StepOutcome::Changed)
-        }
-        _ => None,
-    }));
-    let report = Report::of(records).ok()?;
-    let is_idle = report.changes().0 == 0 || report.sessions.len() == 1 && restores == [false].into();
-    Some(if is_idle {
-        "Nothing was restored. To go back to an earlier night, use `runbook restore`.".to_owned()
-    } else {
-        report.recovery_line()
-    })
+    Some(Report::of(run_folders::read(run).ok()?).ok()?.recovery_line())
 }

@@ -118,6 +118,8 @@ pub struct Recovery {
     pub elapsed_ms: u64,
     /// The part of `elapsed_ms` that was between sessions.
     pub paused_ms: u64,
+    /// True if the run has succeeded without restoring anything, so that its time says nothing.
+    pub is_idle: bool,
 }
 
 /// The result of comparing the recovery time with its target.

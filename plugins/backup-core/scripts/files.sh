@@ -176,6 +176,16 @@ note_restored() {
   sync "$notes/restores"
 }
 
+# note_rollback NIGHT PLACE...
+note_rollback() {
+  stamped="$(date +%s) $1"
+  shift
+  append_note rollbacks "$(for rolled_back; do printf '%s %s\n' "$stamped" "$rolled_back"; done)"
+}
+
+# A note that a wrong clock has dated ahead would count night after night.
+look_rollbacks() { look_note rollbacks | awk -v now="$(date +%s)" '$1 <= now || $2 == "undone"'; }
+
 remove_paths() { rm -rf -- "$@"; }
 
 make_missing_folders() {

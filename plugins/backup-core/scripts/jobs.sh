@@ -90,4 +90,6 @@ while [ $# -gt 0 ]; do
 done
 while [ -n "$running" ]; do wait_for_oldest; done
 print_results
+# No plugin reads the answer of an undo, so its error also goes where the program looks for it.
+[ "$job_mode $started $result" != 'change 1 1' ] || tail -n 1 "$results/1.err" >&2
 exit "$result"

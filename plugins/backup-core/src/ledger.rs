@@ -151,6 +151,15 @@ impl Record {
         self.passed_over = later.passed_over;
     }
 
+    /// Expects the item as a rollback has left it, and keeps the good copy.
+    pub(crate) fn go_back_to(&mut self, mut tonight: Measure) {
+        self.is_doubtful = false;
+        self.keep_peak(&tonight);
+        self.keep_good_copy(&tonight);
+        tonight.origin.follow(&self.measure.origin);
+        self.measure = tonight;
+    }
+
     /// Takes over the suspect copies of a `later` night, for a record that was read from the good one.
     pub fn continue_from(&mut self, later: Option<Self>, night: &Snapshot) {
         let Self { suspect_copies, suspect_weight, .. } = later.unwrap_or_default();

@@ -22,6 +22,7 @@ pub mod proof;
 pub mod repository;
 mod restic;
 pub mod retention;
+pub mod rollback;
 pub mod snapshots;
 pub mod time;
 pub mod words;

@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use runbook_backup_core::jobs::{Job, Site};
 use runbook_backup_core::paths::is_in;
 use runbook_backup_core::repository::restic_error;
+use runbook_backup_core::rollback;
 use runbook_backup_core::words::size;
 use runbook_sdk::prelude::*;
 
 use crate::inputs::{Existing, Restore};
+use crate::items::name_of;
 use crate::repository::{Backups, Item, Snapshot, check_databases, said, select};
 use crate::save::check;
 use crate::shell::{RESTORE, USERS, call};
@@ -213,11 +215,15 @@ pub(crate) fn converge(input: Restore) -> Result<Restored> {
             _ => place.host.look_command(RESTORE, &[place.job(item, "look_entries")])?,
         };
         let undo = if quiet.is_empty() { Job::default() } else { stop("stop_remaining_users") };
-        let undo = undo.and(place.job(item, "undo_item"));
+        let [note, unnote] = match !there.is_empty() && target == item.name {
+            true => rollback::note(&snapshot.id, &[name_of(&item.kind, &target)]),
+            false => Default::default(),
+        };
+        let undo = undo.and(place.job(item, "undo_item")).and(unnote);
         let (is_done, undo) = (is_done()?, place.host.change_command(RESTORE, &[undo])?);
         let job = place.job(item, "restore_item").arg((count - index - 1).to_string());
         let job = job.arg(format!("{} {}", saved[index].files, saved[index].bytes)).args(&item.options);
-        let batch = repository.site.long_change(summary, RESTORE, &[job])?;
+        let batch = repository.site.long_change(summary, RESTORE, &[job.and(note)])?;
         let batch =
             batch.with(|change| change.done_when(is_done).undo(undo).checked_by(earlier).alters(place.facets(item)));
         for ended in batch.run()?.unwrap_or_default() {

@@ -131,7 +131,7 @@ fn compare(backups: &Backups<'_>, all: &Snapshots, input: &Save) -> Result<Ledge
     if let Some(last) = nights.last().filter(|_| ledger.items.is_empty() && ledger.kept.is_empty()) {
         ledger = items::derived(backups, last, &items)?.inherited(last, all);
     }
-    ledger.add_night(&host, &items, &input.answers)?;
+    ledger.add_night_after_rollbacks(&host, &items, &input.answers, all, |night| backups.ledger(night))?;
     Ok(ledger)
 }
 

@@ -6,7 +6,6 @@ mod dumps;
 mod images;
 mod items;
 mod moment;
-mod rollbacks;
 mod snapshots;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -146,8 +145,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
             items.extend(tonight.still_suspect(&items, earlier.catalog));
         }
         let ledger = &mut picture.catalog.ledger;
-        rollbacks::follow(&repository, &snapshots, &items, ledger)?;
-        ledger.add_night(&host, &items, &wanted.answers)?;
+        let read = |night: &_| Ok(read_catalog(&repository, night, &snapshots)?.ledger);
+        ledger.add_night_after_rollbacks(&host, &items, &wanted.answers, &snapshots, read)?;
         findings.alarms.extend(ledger.alarms(&snapshots));
         picture.correct_estimates();
         good = good_copies(&repository, &snapshots, &mut picture)?;

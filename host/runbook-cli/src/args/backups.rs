@@ -84,6 +84,9 @@ pub(crate) struct RecoverHome {
     /// Take an earlier backup of the Docker hosts, as after a break-in
     #[arg(long, value_name = "DATE")]
     pub(crate) night: Option<String>,
+    /// Take a suspect or torn stack as it is, or start one without these excluded data
+    #[arg(long, value_name = "NAME")]
+    pub(crate) accept: Vec<String>,
     /// The program for jobs on another processor
     #[arg(long, value_name = "FILE")]
     pub(crate) program: Vec<std::path::PathBuf>,

@@ -156,6 +156,9 @@ pub(crate) struct Undo {
     /// Overwrite what has changed since
     #[arg(long)]
     pub(crate) force: bool,
+    /// An undo asks nothing, but people repeat this from the command that they undo
+    #[arg(long = "yes", hide = true)]
+    _yes: bool,
     /// Revert the last undo
     #[arg(long)]
     pub(crate) redo: bool,

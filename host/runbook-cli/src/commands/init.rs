@@ -157,7 +157,7 @@ async fn set_up_backup(scheme: Scheme, programs: &[PathBuf], verbose: bool) -> R
     heading("The first backup");
     match run_file(scheme.save(), verbose).await? {
         exit_code::SUCCESS => {}
-        code => return stop(code, "there is no complete backup yet"),
+        code => return stop(code, "this backup isn't complete"),
     }
     // In a folder that has had a test restore, the next one is of the second copy.
     let upkeep = check_and_copy(scheme, verbose).await?;

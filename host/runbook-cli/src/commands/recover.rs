@@ -29,7 +29,7 @@ pub(crate) async fn run(args: args::RecoverHome) -> Result<u8, ControllerError> 
     let (frontend, verbose) = (frontend::plain(), args.detail.verbose);
     let (has_folder, options) = (
         RecoveryState::has_folder(args.repository.is_some())?,
-        RecoverOptions { signer: args.signer, night: args.night },
+        RecoverOptions { signer: args.signer, night: args.night, accept: args.accept },
     );
     if !prompts::can_ask() {
         return Err(ControllerError::usage("a recovery needs answers, and there is no terminal"));

@@ -81,7 +81,7 @@ fn key(folder: &Path) -> Option<PrivateKey> {
 
 /// True if the user has set the current folder up for this. An update alone uploads nothing.
 pub fn is_kept() -> bool {
-    key(Path::new(".")).is_some()
+    key_file(Path::new(".")).is_ok_and(|it| it.exists())
 }
 
 /// Removes the passwords that are written out. Returns true if there were any.
@@ -244,8 +244,12 @@ pub async fn prepare_keeping(scheme: Scheme, frontend: &Frontend) -> Result<Opti
             path.display()
         ));
     }
-    let text =
-        home.seal(&key(Path::new(".")).ok_or_else(|| ControllerError::internal("the home's key can't be read"))?)?;
+    let path = key_file(Path::new("."))?;
+    let unreadable = || {
+        ControllerError::internal(format!("the home's key {} can't be read", path.display()))
+            .hint("remove it to get a new one, and then print the sheet again")
+    };
+    let text = home.seal(&key(Path::new(".")).ok_or_else(unreadable)?)?;
     let mut builder = SetupBuilder::new(&session);
     for (host, login) in
         status::uses(&session, status::saves).into_values().filter_map(|(_, mut hosts)| hosts.pop_first())

@@ -34,6 +34,8 @@ pub struct RecoverOptions {
     pub signer: Option<String>,
     /// The date of the Docker hosts' backup, in place of the newest.
     pub night: Option<String>,
+    /// The input `accept` of the Docker hosts' recovery.
+    pub accept: Vec<String>,
 }
 
 /// A recovery that is under way.
@@ -173,6 +175,7 @@ impl RecoveryState {
                 host: host.cloned(),
             }
         };
+        let accept = serde_json::json!(options.accept).to_string();
         for scheme in Scheme::of_inventory()? {
             let mut lost = Vec::from_iter(scheme.hosts().into_iter().filter(|it| self.lost.contains(it)));
             lost.sort_by_key(|host| self.order.iter().position(|it| it == host).unwrap_or(usize::MAX));
@@ -205,6 +208,7 @@ impl RecoveryState {
             let mut vars = Vec::from_iter(scheme.repository_input().zip(copy.as_deref()));
             if scheme == Scheme::Docker {
                 vars.extend(options.night.as_deref().map(|night| ("night", night)));
+                vars.extend((!options.accept.is_empty()).then_some(("accept", &*accept)));
                 runs.extend(lost.iter().map(|host| run(host.clone(), scheme.restore(), &vars, Some(host))));
             } else if !lost.is_empty() {
                 runs.push(run(scheme.subject(), scheme.restore(), &vars, None));

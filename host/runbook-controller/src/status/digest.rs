@@ -170,7 +170,8 @@ impl RunDigest {
             .iter()
             .any(|it| matches!(&it.event, Event::StepFinished { outputs, .. } if outputs[PARTIAL] == true));
         if is_timed && has_changed && !restores_a_part && (is_rehearsal || !is_partial) {
-            digest.took_ms = Report::of(records).map_err(|error| error.to_string())?.recovery.took_ms;
+            let recovery = Report::of(records).map_err(|error| error.to_string())?.recovery;
+            digest.took_ms = recovery.took_ms.filter(|_| !recovery.is_idle);
         }
         Ok(digest)
     }

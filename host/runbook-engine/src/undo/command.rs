@@ -14,6 +14,9 @@ use crate::broker::{StateDigest, expect_success};
 const MAX_READS: u32 = 4;
 const BETWEEN_READS: Duration = Duration::from_secs(1);
 
+/// Nobody would type a longer command, and it would push the cause off the screen.
+const MAX_SHOWN_BYTES: usize = 2000;
+
 const FORCE: &str = "`runbook undo --force`";
 
 impl ChangeUndo<'_> {
@@ -223,6 +226,9 @@ impl ChangeUndo<'_> {
         match op {
             WriteOp::Ssh(SshWrite::Run { pipeline, .. }) => {
                 let words: Vec<String> = pipeline.iter().map(|command| command.argv.join(" ")).collect();
+                if words.concat().len() > MAX_SHOWN_BYTES {
+                    return format!("correct that on {target}, and undo again");
+                }
                 let root = if pipeline.iter().any(|command| command.privileged) { "as root " } else { "" };
                 format!("on {target} {root}run: {}", words.join(" | "))
             }

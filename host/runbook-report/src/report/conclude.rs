@@ -99,12 +99,15 @@ pub(super) fn run_status(report: &Report, history: &History, left_as_it_is: &BTr
     }
 }
 
-pub(super) fn recovery(report: &Report) -> Recovery {
+pub(super) fn recovery(report: &Report, restoring: &BTreeSet<Instance>) -> Recovery {
     let tried = |session: &&Session| matches!(session.verb, Verb::Exec | Verb::Resume) && !session.is_note;
     let recovered = report.sessions.iter().filter(tried).rfind(|session| session.end == Some(RunOutcome::Succeeded));
     let last = recovered.or(report.sessions.iter().rfind(tried));
     let until = last.map_or(report.ended_at, |session| session.ended_at);
+    let restores = report.rows().filter(|row| restoring.is_empty() || restoring.contains(&row.instance));
+    let has_restored = restores.flat_map(|row| &row.changes).any(|it| it.status.was_begun());
     Recovery {
+        is_idle: recovered.is_some() && !has_restored,
         target_ms: report.recovery.target_ms,
         took_ms: recovered.map(|session| session.ended_at.saturating_sub(report.began_at)),
         elapsed_ms: until.saturating_sub(report.began_at),

@@ -6,6 +6,7 @@ use runbook_model::call::{Answer, CallError, Level, Outcome, Response, Verdict};
 use runbook_model::event::{Event, Instance, Record, Settlement, StepOutcome, StepSketch, Summary, Verb};
 use runbook_model::history::History;
 use runbook_model::journal::ReadError;
+use runbook_model::manifest::description::PARTIAL;
 use runbook_model::state::is_done;
 
 use super::conclude::{group_by_step, is_note, open_items, recovery, run_status, summary};
@@ -40,6 +41,8 @@ struct ReportBuilder {
     open: BTreeSet<Instance>,
     /// The changes that an undo left in place.
     left: BTreeSet<(Instance, u32)>,
+    /// The instances that restore data. The others may only install programs.
+    restoring: BTreeSet<Instance>,
 }
 
 impl ReportBuilder {
@@ -143,7 +146,8 @@ impl ReportBuilder {
                 let row = self.row(instance);
                 (row.attempts, row.outcome, row.reason, row.by_hand) = (*attempt, None, None, None);
             }
-            Event::StepFinished { instance, outcome, reason, elapsed_ms, .. } => {
+            Event::StepFinished { instance, outcome, reason, elapsed_ms, outputs, .. } => {
+                self.restoring.extend(outputs.get(PARTIAL).map(|_| instance.clone()));
                 self.finish_instance(at, instance, *outcome, reason.as_deref(), *elapsed_ms);
             }
             Event::Kept { instance, outcome } => self.row(instance).outcome = Some(*outcome),
@@ -362,7 +366,7 @@ impl ReportBuilder {
         }
 
         report.status = run_status(&report, history, &self.left);
-        report.recovery = recovery(&report);
+        report.recovery = recovery(&report, &self.restoring);
         report.needs = history
             .stuck
             .iter()

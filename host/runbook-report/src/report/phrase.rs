@@ -171,6 +171,13 @@ pub(super) fn commands(status: &RunStatus, run: &str) -> Vec<(String, &'static s
 /// Returns the headline, the details and the shade for the recovery time.
 pub(super) fn recovery(report: &Report) -> (String, String, Shade) {
     let recovery = &report.recovery;
+    if recovery.is_idle {
+        let advice = match recovery.target_ms {
+            Some(_) => "To go back to an earlier night, use `runbook restore`.",
+            None => "The runbook states no target.",
+        };
+        return ("Nothing was restored".to_owned(), advice.to_owned(), QUIET);
+    }
     let target = recovery.target_ms.map(round).unwrap_or_default();
     let took = recovery.took_ms.map(span).unwrap_or_default();
     let elapsed = span(recovery.elapsed_ms);

@@ -219,7 +219,7 @@ fn recovery(report: &Report) -> RecoveryView {
     let recovery = &report.recovery;
     let (headline, detail, shade) = phrase::recovery(report);
     let taken = recovery.took_ms.unwrap_or(recovery.elapsed_ms);
-    let meter = recovery.target_ms.filter(|target| *target > 0).map(|target| {
+    let meter = recovery.target_ms.filter(|target| *target > 0 && !recovery.is_idle).map(|target| {
         let whole = taken.max(target) as f64;
         let part = |ms: u64| (ms as f64 / whole * 10_000.0).round() / 100.0;
         let x = part(target);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use runbook_backup_core::rollback;
 use runbook_sdk::prelude::*;
 
 use super::{Comparison, Decision, carry_out};
@@ -131,11 +132,16 @@ impl Comparison<'_> {
         let mut replace =
             if is_beside { Job::of("make_own_folder", [&above]) } else { Job::of("make_parents", [&fetched, &target]) };
         replace = replace.and(swap("swap_in"));
-        let mut undo = swap("swap_back");
+        let (mut undo, mut places) = (swap("swap_back"), vec![target.clone()]);
         for piece in pieces.iter().filter(|it| !is_beside && is_in(it.path, path)) {
             let place = rebase(piece.path, path, &target);
             replace.add("note_restored", [&piece.stored.snapshot, &place]);
             undo.add("note_state", [DONE, &place]);
+            places.push(self.catalog.describe(piece.path));
+        }
+        if !is_beside {
+            let [note, unnote] = rollback::note(&self.night.id, &places);
+            (replace, undo) = (replace.and(note), undo.and(unnote));
         }
         let release = if users.is_empty() { Job::default() } else { Job::new("release_containers") };
 

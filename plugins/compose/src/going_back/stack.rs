@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use runbook_backup_core::rollback;
 use runbook_sdk::prelude::*;
 
 use super::{Comparison, Decision, carry_out};
@@ -129,6 +130,9 @@ impl Comparison<'_> {
         asides.iter().for_each(|aside| replace.add("flush_disk_of", [aside]));
         asides.iter().for_each(|aside| undo.add("flush_disk_of", [aside]));
 
+        let urls = stack.servers.iter().flat_map(|server| server.databases.iter().map(|it| server.url(it)));
+        let items = going.iter().map(|it| self.catalog.describe(&it.0.path)).chain(urls).chain([name.clone()]);
+        let [rolled_back, rolled_forward] = rollback::note(&self.night.id, &Vec::from_iter(items));
         let names = outermost(going.iter().map(|it| &*it.0.path)).into_iter().map(|it| self.catalog.describe(it));
         let databases = stack.servers.iter().map(|it| format!("the databases of {}", it.container));
         let what = list(names.chain(databases).chain(["its containers".to_owned()]));
@@ -137,9 +141,9 @@ impl Comparison<'_> {
             prepare: (format!("keep the settings and images of {name}"), prepare),
             replace: (
                 format!("take {name} down, and set aside {what}; {}", self.newer(&tops, &staying)?),
-                replace.and(untag),
+                replace.and(untag).and(rolled_back),
             ),
-            undo: undo.and(note(DONE)).and(retag).and(self.recreate(&own)?),
+            undo: undo.and(note(DONE)).and(rolled_forward).and(retag).and(self.recreate(&own)?),
             outcome: format!("the replaced state of {name} is in {}, and `runbook undo` returns to it", list(asides)),
             staying,
         })
