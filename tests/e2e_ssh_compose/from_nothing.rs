@@ -26,7 +26,15 @@ fn recover(home: &Home, arguments: &[String]) -> (TestEnv, Outcome) {
     laptop.other(&["install", "-Dm600", &home.house.lab.identity().to_string_lossy(), &key.to_string_lossy()]).ok();
     std::fs::write(key.with_file_name("known_hosts"), home.pi().known_hosts_line()).expect("a home of our own");
     let old = format!("where is it? [{LOGIN_FREE}@{}] ", home.house.lab.host("h3").address());
-    let answers = [("restic_password): ", PASSWORD), ("or none [] ", "nas"), (&old, &new), ("[y/n] ", "y"), ("] ", "")];
+    let answers = [
+        ("restic_password): ", PASSWORD),
+        ("or none [] ", "nas"),
+        (&old, &new),
+        ("where is it? [nas] ", &new),
+        ("where is it? [other] ", "ann@127.0.0.1:1"),
+        ("[y/n] ", "y"),
+        ("] ", ""),
+    ];
     let out = laptop.at_a_terminal(&crate::house::words(arguments), &answers).nowhere("hush-");
     (laptop, out)
 }
@@ -55,4 +63,29 @@ fn without_the_sheet_no_stored_runbook_is_used() {
     assert_eq!(home.sh("digest notes"), saved);
     let read = |file| std::fs::read_to_string(laptop.work().join(file)).expect("it was written");
     assert!(read("unverified/hosts.toml").contains("identity_file") && !read("hosts.toml").contains("identity_file"));
+}
+
+/// Before 0.4.0, no repository had one.
+#[test]
+fn a_repository_without_a_description_is_enough_although_another_host_is_off() {
+    let mut home = Home::new(1, "");
+    let saved = home.sh("start notes > /dev/null; use notes 1; digest notes");
+    let vault = format!("{LOGIN_FREE}@{}", home.vault().address());
+    home.edit_inventory("[answers]", &format!("[answers]\nrepository = 'sftp:{vault}:{FIRST}'"));
+    for name in [SAVE, "compose-host"] {
+        home.house.env.other(&["rm", "-f", &format!("{name}.toml")]).ok();
+        home.run(&["new", "--from", name]).ok();
+    }
+    home.run(&["init", "--access"]).ok();
+    home.sh("docker run -d --name dns $REGISTRY/busy:1 httpd -f -p 53");
+    for (old, new) in [("[hosts.nas]", "[hosts.other]"), ("[hosts.other]", "[hosts.nas]")] {
+        home.edit_inventory(old, new);
+        home.run(&["backup"]).ok();
+        home.sh("docker rm -f dns");
+    }
+    home.lose_nas();
+    let (laptop, out) = recover(&home, &["recover", FIRST, "--via", &vault].map(str::to_owned));
+    out.code(1).stdout_has("other is left out").stdout_has("the data are back, but");
+    laptop.other(&["cat", "recovering.json"]).ok().stdout_has(r#""order":["other","nas"]"#);
+    assert_eq!(home.sh("digest notes"), saved);
 }

@@ -272,4 +272,12 @@ impl Backups {
         }
         if runs.is_empty() { Err(ControllerError::usage("no runbook in this folder makes a backup")) } else { Ok(runs) }
     }
+
+    /// Prepares the runs that accept an item of the backup that a query names. Another host may have lost the same path.
+    pub async fn accept(&self, of: &BackupQuery, item: String, to: &Frontend) -> Result<Vec<Setup>, ControllerError> {
+        let name = of.what.split(':').next().unwrap_or_default();
+        let recipe = |it: &Source| Recipe { source: it.name.clone(), name: name.to_owned(), ..Recipe::default() };
+        let is_of_a_host = |it: &Recipe| self.origin(it, None).is_ok_and(|(_, host, _)| host == name);
+        self.save(self.sources.iter().map(recipe).find(is_of_a_host).as_ref(), &[item], to).await
+    }
 }

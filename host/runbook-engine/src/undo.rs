@@ -183,7 +183,8 @@ impl UndoPass<'_> {
             UndoOutcome::Undone { mut how, notes } => {
                 for note in notes.iter().map(|note| self.session.redactor().text(note)) {
                     how = format!("{how}; {note}");
-                    result.notes.push(format!("{instance}: {note}"));
+                    let line = format!("{instance}: {note}");
+                    result.notes.extend((!result.notes.contains(&line)).then_some(line));
                     self.record(Event::UndoNote { instance: instance.clone(), call, note }).await?;
                 }
                 result.undone += 1;
@@ -192,7 +193,7 @@ impl UndoPass<'_> {
             }
             UndoOutcome::Left(why) => {
                 result.left += 1;
-                self.record(Event::Left { instance, call, why }).await?;
+                self.record(Event::Left { instance, call, why: self.session.redactor().text(&why) }).await?;
                 Ok(false)
             }
             UndoOutcome::NeverMade => Ok(false),

@@ -272,7 +272,7 @@ pub struct Rehearse {
 }
 
 /// True if a string matches `[a-z][a-z0-9_]*`, the form of the names of steps, inputs, vars, hosts and clusters.
-pub(crate) fn is_id(text: &str) -> bool {
+pub fn is_id(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_lowercase())
         && text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
 }

@@ -119,7 +119,7 @@ fn command_inverse(
     effect: &Effect,
 ) -> Inverse {
     match undo {
-        Undo::Harmless => Inverse::Nothing("leaving it as it is does no harm".to_owned()),
+        Undo::Harmless => Inverse::Nothing(format!("`{}` does no harm", effect.summary)),
         Undo::Irreversible(consequence) => Inverse::Irreversible(consequence.clone()),
         Undo::ByHand(what) => {
             let what = if what.is_empty() { format!("undo by hand: {}", effect.summary) } else { what.clone() };

@@ -157,7 +157,7 @@ impl Comparison<'_> {
         let counts = self.site.look(kit::ASIDE, &Vec::from_iter(paths.iter().map(job)))?;
         let files: Option<u64> = counts.iter().map(|it| it.lines.concat().trim().parse::<u64>().ok()).sum();
         let files = files.map_or_else(|| "an unknown number of files".to_owned(), |it| count(it, "file"));
-        Ok(format!("{files} changed since {}", self.night.minute()))
+        Ok(format!("it has {files} newer than {}", self.night.minute()))
     }
 
     /// Fails unless each disk is mounted, and has room for its bytes beside the present data.

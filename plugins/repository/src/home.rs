@@ -69,7 +69,7 @@ pub(crate) fn read(Read { login, skip }: Read) -> Result<Home> {
             Err(error) => ((true, true), error.message().to_owned()),
         };
         ranked.push((rank, name.clone()));
-        backups.insert(name.clone(), format!("{}: {stacks}", night.said()));
+        backups.insert(name.clone(), format!("{}: {stacks}", night.minute()));
     }
     ranked.sort();
     Ok(Home {

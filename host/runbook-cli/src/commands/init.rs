@@ -94,7 +94,7 @@ async fn set_up_access(verbose: bool) -> Result<u8, ControllerError> {
     schemes.retain(|scheme| Path::new(&scheme.restore()).exists() || Path::new(scheme.save()).exists());
     let mut worst = None;
     for scheme in if schemes.is_empty() { vec![Scheme::Docker] } else { schemes } {
-        if let Some(setup) = access::prepare(scheme, &frontend::plain()).await? {
+        if let Some(setup) = access::prepare(scheme, &scheme.hosts(), &frontend::plain()).await? {
             worst = worst.max(Some(run_part(setup, verbose).await?));
         }
     }
@@ -147,7 +147,7 @@ async fn set_up_backup(scheme: Scheme, programs: &[PathBuf], verbose: bool) -> R
         print(state);
         Ok(code)
     };
-    if let Some(setup) = access::prepare(scheme, &frontend).await? {
+    if let Some(setup) = access::prepare(scheme, &scheme.hosts(), &frontend).await? {
         heading("Access to the repository");
         match run_part(setup, verbose).await? {
             exit_code::SUCCESS => {}

@@ -12,7 +12,7 @@ use runbook_model::exit_code;
 
 use super::exec::{run_asking, run_part};
 use super::init::{heading, keep_home, schedule_jobs, set_up_all, show_recover_commands};
-use crate::display::{Width, print};
+use crate::display::{Width, hint, print};
 use crate::{args, frontend, prompts};
 
 /// Turns the exit code of a part into the end of the command.
@@ -52,7 +52,7 @@ pub(crate) async fn run(args: args::RecoverHome) -> Result<u8, ControllerError> 
 
     heading("Access to the repositories");
     for scheme in Scheme::of_inventory()? {
-        if let Some(setup) = access::prepare(scheme, &frontend).await? {
+        if let Some(setup) = access::prepare(scheme, &state.lost, &frontend).await? {
             must(run_part(setup, verbose).await?, "nothing is restored yet")?;
         }
     }
@@ -81,6 +81,10 @@ pub(crate) async fn run(args: args::RecoverHome) -> Result<u8, ControllerError> 
         }
         print("recovered, saved and scheduled");
     } else {
+        hint(
+            "your jobs aren't known here, so they are set up anew. Name the repository and the password that you had. \
+             A runbook that is written now lacks your edits, such as `exclude` and `keep`",
+        );
         must(set_up_all(backups::schemes(&frontend)?, &programs, verbose).await?, unprotected)?;
     }
     state.finish().map(|()| exit_code::SUCCESS)

@@ -67,7 +67,7 @@ pub struct BackupEntry {
     pub is_folder: bool,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 pub struct Recipe {
     #[serde(default)]
     pub source: String,

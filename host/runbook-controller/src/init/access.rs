@@ -34,8 +34,8 @@ pub(super) async fn prepare_logins(scheme: Scheme, frontend: &Frontend) -> Resul
 }
 
 /// Prepares the run that sets up these logins, for SFTP alone. Returns `None` if none is needed, or if the user has to
-/// set them up. After a disaster, one of the two servers is enough.
-pub async fn prepare(scheme: Scheme, frontend: &Frontend) -> Result<Option<Setup>, ControllerError> {
+/// set them up. After a disaster, one of the two servers is enough, and only the `needed` hosts have to answer.
+pub async fn prepare(scheme: Scheme, needed: &[String], frontend: &Frontend) -> Result<Option<Setup>, ControllerError> {
     let Some(input) = scheme.repository_input() else { return Ok(None) };
     let session = prepare_logins(scheme, frontend).await?;
     let (inventory, mut logins) = (&session.inventory, Vec::new());
@@ -51,6 +51,12 @@ pub async fn prepare(scheme: Scheme, frontend: &Frontend) -> Result<Option<Setup
     }
 
     let (reader, mut builder) = (TargetReader::of(&session, frontend), SetupBuilder::new(&session));
+    for host in scheme.hosts().iter().filter(|it| !needed.contains(it)) {
+        if let Err(why) = reader.script(host, &["true"], false).await {
+            frontend.hint(&format!("{host} is left out for now: {why}. Its address is in {INVENTORY_FILE}"));
+            logins.retain(|(client, ..)| client != host);
+        }
+    }
     let mut failures = Vec::new();
     for (client, server, purpose) in &logins {
         match access::route(client, server, inventory, &reader).await {

@@ -47,7 +47,8 @@ pub struct RecoveryState {
     order: Vec<String>,
     backups: BTreeMap<String, String>,
     jobs: Vec<HomeJob>,
-    lost: Vec<String>,
+    /// The machines that are replaced.
+    pub lost: Vec<String>,
 }
 
 /// One run of a recovery.
@@ -139,18 +140,23 @@ impl RecoveryState {
             let (mut keys, is_lost) = (hosts_file::host(name), self.lost.contains(name));
             let (old, address) =
                 (login_of(&keys), keys.get("address").and_then(Value::as_str).unwrap_or_default().to_owned());
-            if is_lost {
-                let question =
-                    format!("The new {name} needs a fresh Debian or Ubuntu with SSH and sudo.\nWhere is it? [{old}] ");
-                keys.extend(ask_until(frontend, &question, |answer| {
+            if !is_lost && (self.backups.is_empty() || keys.contains_key("host_key") || keys.contains_key("transport"))
+            {
+                continue;
+            }
+            // Without a description of the home, only a host's name is known.
+            if is_lost || !keys.contains_key("user") {
+                let intro = match is_lost {
+                    true => format!("The new {name} needs a fresh Debian or Ubuntu with SSH and sudo."),
+                    false => format!("{name} stays as it is, but its backup needs its USER@ADDRESS."),
+                };
+                keys.extend(ask_until(frontend, &format!("{intro}\nWhere is it? [{old}] "), |answer| {
                     parse_login(if answer.is_empty() { &old } else { answer })
                 })?);
                 keys.remove("transport");
-            } else if self.backups.is_empty() || keys.contains_key("host_key") || keys.contains_key("transport") {
-                continue;
             }
             match pin_host_key(name, &mut keys, frontend).await {
-                Err(error) if !is_lost => frontend.hint(&error.message),
+                Err(error) if !is_lost => frontend.hint(error.message.trim_start_matches("stopped: ")),
                 pinned => pinned.and_then(|()| hosts_file::declare("hosts", name, &keys))?,
             }
             if is_lost {

@@ -82,7 +82,7 @@ impl Scheme {
     }
 
     /// Returns the hosts that it saves.
-    pub(super) fn hosts(self) -> Vec<String> {
+    pub fn hosts(self) -> Vec<String> {
         let mut hosts = hosts_file::labelled(self.label());
         let nodes = hosts_file::labelled("nodes").into_iter().filter(|_| matches!(self, Self::Cluster(_)));
         hosts.extend(Vec::from_iter(nodes.filter(|node| !hosts.contains(node))));

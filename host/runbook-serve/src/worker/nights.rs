@@ -49,7 +49,7 @@ pub(super) async fn browse(desk: &Arc<Desk>, to: &Frontend) -> Result<End, Contr
                 trail.pop();
                 continue;
             }
-            Click::Accept(item) => backups.save(None, &[item], to).await,
+            Click::Accept(item) => backups.accept(&view.query, item, to).await,
             Click::Restore { beside } => match backups.find(&BackupQuery { beside, ..view.query }, to).await {
                 Ok(recipe) => backups.restore(&recipe, None, to).await.map(|it| vec![it]),
                 Err(error) => Err(error),

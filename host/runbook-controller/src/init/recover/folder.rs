@@ -172,6 +172,10 @@ impl RepositoryReader {
             }
         }
         for name in state.order.iter().filter(|it| is_plain(it)) {
+            if !runbook_language::plan::is_id(name) {
+                frontend.hint(&format!("no host can be named {name}: restore it with `saved_as` of compose-host.toml"));
+                continue;
+            }
             hosts
                 .entry(name)
                 .or_insert(table([("address", name.as_str().into()), ("labels", vec!["docker"].into())]).into());
@@ -236,7 +240,7 @@ impl RepositoryReader {
             }
             _ => None,
         };
-        hosts.extend(server.map(|it| ("backup-server".to_owned(), it.into())));
+        hosts.extend(server.map(|it| ("backup_server".to_owned(), it.into())));
         keys
     }
 }
