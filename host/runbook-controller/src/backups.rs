@@ -273,7 +273,7 @@ impl Backups {
         if runs.is_empty() { Err(ControllerError::usage("no runbook in this folder makes a backup")) } else { Ok(runs) }
     }
 
-    /// Prepares the runs that accept an item of the backup that a query names. Another host may have lost the same path.
+    /// Prepares the runs that accept an item of the backup that a query names. Other hosts may have that path, too.
     pub async fn accept(&self, of: &BackupQuery, item: String, to: &Frontend) -> Result<Vec<Setup>, ControllerError> {
         let name = of.what.split(':').next().unwrap_or_default();
         let recipe = |it: &Source| Recipe { source: it.name.clone(), name: name.to_owned(), ..Recipe::default() };
