@@ -8,4 +8,5 @@ mod guests;
 mod lab;
 mod others;
 mod retention;
+mod systems;
 mod volumes;

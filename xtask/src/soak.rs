@@ -56,7 +56,7 @@ const KUBEADM: [&str; 3] = [
 /// Runs one soak, and returns true if it has found nothing.
 type Soak = fn(&Request) -> bool;
 
-const SOAKS: [(&str, Soak); 15] = [
+const SOAKS: [(&str, Soak); 16] = [
     ("evenings", evenings),
     ("plans", plans),
     ("random", random),
@@ -64,6 +64,7 @@ const SOAKS: [(&str, Soak); 15] = [
     ("compose", compose),
     ("lives", lives),
     ("year", year),
+    ("systems", systems),
     ("power", power),
     ("dqlite", dqlite),
     ("etcd", etcd),
@@ -152,6 +153,11 @@ fn compose(request: &Request) -> bool {
 
 fn lives(request: &Request) -> bool {
     let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_compose", "lives::"];
+    program() && seeded(&test, request, 1)
+}
+
+fn systems(request: &Request) -> bool {
+    let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_backup", "systems::random"];
     program() && seeded(&test, request, 1)
 }
 

@@ -25,7 +25,7 @@ use json::JsonLines;
 use line::PlainLines;
 
 pub(crate) use live::LiveDisplay;
-pub(crate) use overview::print_status;
+pub(crate) use overview::{print_coverage, print_status};
 pub(crate) use page::{PageWatcher, RunPage};
 pub(crate) use runbook_model::words::{elapsed, safe};
 pub(crate) use short::{ShortOutput, next_commands, wrapped_status};

@@ -188,7 +188,9 @@ impl Backups {
                 for host in
                     step.hosts().into_iter().filter(|it| source.hosts.contains_key(it) && on.is_none_or(|on| on == it))
                 {
-                    let is_named = inputs["name"].as_str().unwrap_or(&host) == recipe.name;
+                    let is_whole = step.with["name"].as_str().is_some_and(|it| it.starts_with(status::SYSTEM));
+                    let usual = format!("{}{host}", if is_whole { status::SYSTEM } else { "" });
+                    let is_named = inputs["name"].as_str().unwrap_or(&usual) == recipe.name;
                     // The backup of a host that has left the inventory must not land on another one unasked.
                     let is_possible = on.is_some() || recipe.recovery.is_some() || step.for_each.is_some();
                     if is_named || is_possible {
@@ -198,6 +200,7 @@ impl Backups {
             });
         }
         let mut all = if named.is_empty() { possible } else { named };
+        all.sort_by_key(|it| !self.runbooks[it.0.runbook].saves);
         all.dedup_by(|a, b| a.1 == b.1 || recipe.recovery.is_some());
         all.pop().filter(|_| all.is_empty()).ok_or_else(|| {
             ControllerError::usage(format!("it isn't clear which host gets {}", recipe.what))
@@ -251,19 +254,23 @@ impl Backups {
     pub async fn save(
         &self,
         of: Option<&Recipe>,
-        accept: &[String],
+        answers: &[(&str, &[String])],
         frontend: &Frontend,
     ) -> Result<Vec<Setup>, ControllerError> {
         let (origin, mut runs) = (of.and_then(|it| self.origin(it, None).ok()), Vec::new());
+        let answers = answers.iter().filter(|it| !it.1.is_empty());
+        for (name, words) in answers.clone().filter(|it| it.0 != "accept") {
+            words.iter().try_for_each(|word| self.check_path(name, word))?;
+        }
         let is_meant = |at: usize| origin.as_ref().is_none_or(|it| it.0.runbook == at);
         for (_, BackupRunbook { file, values, .. }) in
             self.runbooks.iter().enumerate().filter(|(at, it)| it.saves && is_meant(*at))
         {
             let (loaded, mut values) = (load::load(file, FileCheck::Exists, frontend)?, values.clone());
             let wishes =
-                [("keep", Some(String::new())), ("accept", (!accept.is_empty()).then(|| json!(accept).to_string()))];
-            let known = wishes.into_iter().filter(|(name, _)| loaded.runbook.inputs.iter().any(|it| it.name == *name));
-            values.given.extend(known.filter_map(|(name, value)| Some((name.to_owned(), value?))));
+                answers.clone().map(|(name, words)| (*name, json!(words).to_string())).chain([("keep", String::new())]);
+            let known = wishes.filter(|(name, _)| loaded.runbook.inputs.iter().any(|it| it.name == *name));
+            values.given.extend(known.map(|(name, value)| (name.to_owned(), value)));
             let session = session::prepare_loaded(loaded, &values, StepSelection::default(), file, frontend).await?;
             runs.push(Setup {
                 session: origin.iter().fold(session, |session, it| session.only_on(&it.1)),
@@ -273,11 +280,27 @@ impl Backups {
         if runs.is_empty() { Err(ControllerError::usage("no runbook in this folder makes a backup")) } else { Ok(runs) }
     }
 
+    /// Fails unless a runbook takes an answer of the form `[HOST:]PATH` for that host.
+    fn check_path(&self, input: &str, word: &str) -> Result<(), ControllerError> {
+        let host = word.split_once(':').map(|it| it.0).filter(|it| !it.contains('/'));
+        let takes_it = |it: &Source| {
+            let inputs = &self.runbooks[it.runbook].session.runbook.inputs;
+            inputs.iter().any(|it| it.name == input) && host.is_none_or(|host| it.hosts.contains_key(host))
+        };
+        if self.sources.iter().any(takes_it) {
+            return Ok(());
+        }
+        Err(ControllerError::usage(format!("{word} is on no host that is saved as a whole"))
+            .hint("`runbook init --system HOST` sets that up"))
+    }
+
     /// Prepares the runs that accept an item of the backup that a query names. Other hosts may have that path, too.
     pub async fn accept(&self, of: &BackupQuery, item: String, to: &Frontend) -> Result<Vec<Setup>, ControllerError> {
         let name = of.what.split(':').next().unwrap_or_default();
         let recipe = |it: &Source| Recipe { source: it.name.clone(), name: name.to_owned(), ..Recipe::default() };
-        let is_of_a_host = |it: &Recipe| self.origin(it, None).is_ok_and(|(_, host, _)| host == name);
-        self.save(self.sources.iter().map(recipe).find(is_of_a_host).as_ref(), &[item], to).await
+        let is_of_a_host = |it: &Recipe| {
+            self.origin(it, None).is_ok_and(|(_, host, _)| host == name.trim_start_matches(status::SYSTEM))
+        };
+        self.save(self.sources.iter().map(recipe).find(is_of_a_host).as_ref(), &[("accept", &[item])], to).await
     }
 }

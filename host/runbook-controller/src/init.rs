@@ -11,6 +11,7 @@ pub mod recover;
 mod render;
 mod repositories;
 mod scheme;
+pub mod system;
 mod vault;
 
 use std::path::{Path, PathBuf};
@@ -84,8 +85,9 @@ pub async fn write_files(
         })?;
     found.projects = pick(picker, "Compose projects", discover::projects(), |project: &ComposeProject| &project.path)?;
     found.assign_ids();
-    let reports = inspect::label_hosts(&mut found.hosts, frontend).await?;
+    let mut reports = inspect::label_hosts(&mut found.hosts, frontend).await?;
     found.rename_clashing_hosts();
+    reports.iter_mut().zip(&found.hosts).for_each(|(report, host)| report.id.clone_from(&host.id));
     // The backup of a cluster gets the kubeconfig from its nodes, so a second name for it would count as unprotected.
     if found.clusters.len() == 1 && found.hosts.iter().flat_map(|host| &host.labels).any(|label| label == "datastore") {
         found.clusters.clear();

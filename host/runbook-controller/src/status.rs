@@ -2,6 +2,7 @@
 //!
 //! [`gather`] collects the `evidence`, and then judges `items`, `jobs` and `lists`. Only [`refresh`] contacts anything.
 
+mod coverage;
 mod cronjobs;
 mod digest;
 mod evidence;
@@ -30,6 +31,8 @@ use evidence::Evidence;
 use nights::Calendar;
 use verdict::{Urgency, Verdict};
 
+pub use coverage::waive;
+pub(crate) use coverage::{SYSTEM, WAIVED_FILE};
 pub use export::{export, leave_result};
 pub use fetch::{job_log, refresh};
 pub use open::export_repositories;
@@ -50,6 +53,7 @@ pub fn gather(folder: &Path) -> Result<Status, ControllerError> {
 
     let jobs = jobs::judge(&evidence, &nights, &mut verdict);
     let (items, unprotected) = items::judge(&evidence, &nights, &mut verdict);
+    let coverage = coverage::judge(folder, &evidence, &mut verdict);
     let runbooks = lists::runbooks(&evidence, &mut verdict);
     let runs = lists::runs(&evidence, &mut verdict);
 
@@ -60,7 +64,20 @@ pub fn gather(folder: &Path) -> Result<Status, ControllerError> {
     let facts = of_items.chain(&unprotected).chain(repositories.iter().flat_map(|it| &it.facts).map(|(_, fact)| fact));
     let sentence = attention.first().map_or_else(|| all_is_well(facts), |first| first.text.clone());
     let (as_of, dates) = (Timestamp::now().to_zoned(zone).strftime("%Y-%m-%d %H:%M %Z").to_string(), calendar.dates);
-    Ok(Status { sentence, at: now, as_of, attention, dates, items, unprotected, repositories, jobs, runbooks, runs })
+    Ok(Status {
+        sentence,
+        at: now,
+        as_of,
+        attention,
+        dates,
+        items,
+        unprotected,
+        coverage,
+        repositories,
+        jobs,
+        runbooks,
+        runs,
+    })
 }
 
 /// Stops expecting backups of these subjects, until they're saved again.

@@ -24,6 +24,8 @@ if has talosctl && [ -s "$HOME/.talos/config" ]; then echo "runs=talos"; fi
 ! has pvesh || echo "runs=proxmox"
 if has zpool && [ -n "$(zpool list -H -o name 2> /dev/null)" ]; then echo "runs=zfs"; fi
 
+ss -Hltn 2> /dev/null | awk -v ssh="${SSH_CONNECTION:-22}" '
+  { sub(/.* /, "", ssh) } $4 !~ "^(127\\.|.::1.)|:(" ssh "|111|5355)$" { print "listens=yes"; exit }'
 for address in $(hostname -I 2> /dev/null); do echo "address=$address"; done
 cat /etc/resolv.conf /run/systemd/resolve/resolv.conf 2> /dev/null | awk '$1 == "nameserver" { print "dns=" $2 }'
 echo "end=yes"

@@ -7,7 +7,7 @@ use std::{fs, io};
 
 /// The pages in `docs/guides/` that describe several recoveries, each after the start of their names. Any other
 /// recovery has the page of its own name.
-const SHARED_PAGES: [(&str, &str); 7] = [
+const SHARED_PAGES: [(&str, &str); 8] = [
     ("claims-", "claims"),
     ("cluster-", "cluster"),
     ("compose-", "compose-host"),
@@ -15,6 +15,7 @@ const SHARED_PAGES: [(&str, &str); 7] = [
     ("network-controller", "network-controller"),
     ("proxmox-guests-", "proxmox-guests"),
     ("repository-", "repositories"),
+    ("system-", "system"),
 ];
 
 /// Returns the list of recoveries. A recovery is a file directly in `runbooks/` that has steps. Its

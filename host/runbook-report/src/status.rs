@@ -34,6 +34,8 @@ pub struct Status {
     pub items: Vec<StatusItem>,
     /// The things that no backup has.
     pub unprotected: Vec<Fact>,
+    /// The disks, services and guests of the saved hosts.
+    pub coverage: Vec<HostCoverage>,
     /// The repositories, as they were last opened.
     pub repositories: Vec<RepositoryStatus>,
     /// The scheduled jobs.
@@ -42,6 +44,19 @@ pub struct Status {
     pub runbooks: Vec<RunbookStatus>,
     /// The unfinished runs, and then the most recent ones.
     pub runs: Vec<RunLine>,
+}
+
+/// The things that the last night has found on a host.
+#[derive(Debug, Default, Serialize)]
+pub struct HostCoverage {
+    /// Its name.
+    pub host: String,
+    /// The sum, such as "12 GB of 1.9 TB are saved".
+    pub summary: String,
+    /// Each thing with its verdict.
+    pub facts: Vec<Fact>,
+    /// Those that are neither saved nor waived, each as HOST:NAME.
+    pub open: Vec<String>,
 }
 
 /// Something that needs attention.

@@ -5,6 +5,7 @@
 //! - [`jobs`] runs the shell libraries in `scripts/` on a host, among them one for each database engine;
 //! - [`repository`] and [`snapshots`] open a restic repository, and put its nights in order;
 //! - [`measure`] describes an item, [`loss`] compares that with its last good copy, and the [`ledger`] remembers both;
+//! - [`machine`] lists what a host has, and [`coverage`] says which of that is saved;
 //! - [`proof`] grades a test restore, and issues its receipt;
 //! - [`retention`] decides which nights have expired.
 
@@ -12,10 +13,12 @@ pub mod address;
 pub mod browse;
 pub mod check;
 pub mod claim;
+pub mod coverage;
 pub mod dates;
 pub mod jobs;
 pub mod ledger;
 pub mod loss;
+pub mod machine;
 pub mod measure;
 pub mod paths;
 pub mod proof;

@@ -127,6 +127,7 @@ replace_sqlite() {
   mv "$file.new" "$file"
   sync -f "$file"
   exists "$old" || old=''
+  warn_of_open_files
 }
 
 undo_sqlite() {

@@ -174,6 +174,15 @@ replace_files() {
   rm -rf "$stage"
   sync "${stage%/*}/"
   exists "$old" || old=''
+  warn_of_open_files
+}
+
+# Names the programs that go on using the data that were moved aside.
+warn_of_open_files() {
+  [ -n "$old" ] || return 0
+  users=$(find /proc/[0-9]*/fd /proc/[0-9]*/cwd -maxdepth 1 -lname "$old*" 2> /dev/null |
+    sed -E 's,(/proc/[0-9]+).*,\1/comm,' | xargs -r cat 2> /dev/null | sort -u | tr '\n' ' ')
+  [ -z "$users" ] || echo "warning: ${users}still uses the earlier files: restart it"
 }
 
 # The note outlasts a restore that breaks off after it has made these folders: PATH

@@ -29,7 +29,8 @@ save_backup() {
   for_each_of -tags add_tag "$@"
 
   # It waits for others while everything still runs.
-  wait_for_repository
+  case $* in *'-containers -services -tags'*) ;; *) wait_for_repository ;; esac
+  "${before_backup:-:}"
   stop_users "$@"
   for_each_of -databases add_database "$@"
   look_file_count "$own/data"
@@ -43,6 +44,7 @@ save_backup() {
   fi
   head -n 1 "$scratch.result"
   remember_repository
+  "${after_backup:-:}"
 }
 
 add_arguments() { printf '%s\n' "$@" >> "$scratch.arguments"; }

@@ -35,13 +35,13 @@ pub(crate) struct Look {
 pub(crate) struct Save {
     /// The restic repository, such as "/mnt/usb/restic", "sftp:nas:/srv/restic", "rest:https://nas:8000/photos" or
     /// "s3:https://s3.home/backups".
-    repository: Text,
+    pub(crate) repository: Text,
     /// Password of the repository. Keep a copy of it somewhere else: without it, nobody can read the backup.
-    password: Text,
+    pub(crate) password: Text,
     /// Additional environment variables for restic and the databases, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, PGPASSWORD, MYSQL_PWD
     /// or REDISCLI_AUTH.
     #[input(default)]
-    env: BTreeMap<String, Text>,
+    pub(crate) env: BTreeMap<String, Text>,
     /// Name of the backup. restic stores it as the host name of the snapshots.
     #[input(pattern = "^[A-Za-z0-9][A-Za-z0-9_.-]*$")]
     pub(crate) name: String,
@@ -203,6 +203,54 @@ pub(crate) struct Prune {
     pub(crate) keep: String,
 }
 
+/// Declares `Wanted`, with the inputs that name the backup of a whole host, and these.
+macro_rules! wanted_system {
+    ($($fields:tt)*) => {
+        /// The `with` of the action.
+        #[derive(Input)]
+        pub(crate) struct Wanted {
+            /// The restic repository, as in `backup/save`.
+            repository: Text,
+            /// Password of the repository.
+            password: Text,
+            /// Additional environment variables for restic, as in `backup/save`.
+            #[input(default)]
+            env: std::collections::BTreeMap<String, Text>,
+            /// Name of the backup. "system_nas" goes with the containers that `compose/save` saves as "nas".
+            #[input(pattern = "^[A-Za-z0-9][A-Za-z0-9_.-]*$")]
+            name: String,
+            $($fields)*
+        }
+
+        crate::inputs::keys!(Wanted);
+    };
+}
+
+impl Save {
+    /// Returns the inputs of a night without any items.
+    pub(crate) fn of(Key { repository, password, env, name }: Key) -> Self {
+        let [paths, attach, exclude, volumes, databases, stop_containers, stop_services] = Default::default();
+        let (tags, create, ledger, answers) = (vec!["runbook".to_owned()], false, None, Answers::default());
+        Self {
+            repository,
+            password,
+            env,
+            name,
+            tags,
+            create,
+            paths,
+            attach,
+            exclude,
+            volumes,
+            databases,
+            stop_containers,
+            stop_services,
+            ledger,
+            answers,
+        }
+    }
+}
+
 macro_rules! keys {
     ($($type:ident),*) => { $(
         impl $type {
@@ -213,5 +261,7 @@ macro_rules! keys {
         }
     )* };
 }
+
+pub(crate) use {keys, wanted_system};
 
 keys!(Look, Save, Restore, Prove, Prune);

@@ -17,6 +17,7 @@ mod save;
 mod series;
 mod shell;
 mod store;
+mod system;
 
 runbook_sdk::plugin! {
     manifest: "plugin.toml",
@@ -38,5 +39,9 @@ runbook_sdk::plugin! {
         "lost-folders" => claims::lost::folders;
         "lost-claims" => claims::lost::claims;
         "finish-claims" => claims::finish::converge;
+        "save-system" => system::save::converge;
+        "restore-system" => system::restore::converge;
+        "start-system" => system::start::converge;
+        "prove-system" => system::prove::converge;
     }
 }

@@ -48,7 +48,8 @@ pub(crate) fn converge(input: Prove) -> Result<Proven> {
         Ok(everything) => {
             let mut items = select(everything.clone(), &input.paths, &input.volumes, &input.databases)?;
             proof.is_whole = everything.iter().all(|it| items.iter().any(|own| own.name == it.name));
-            cold.locate(&all, &snapshot, &mut items, &[]).and_then(|()| try_all(&cold, &input, &items, &mut parts))
+            cold.locate(&all, &snapshot, &mut items, &[])
+                .and_then(|()| try_all(&cold, &input.scratch, &input.data_only, &items, &mut parts))
         }
         Err(error) => Err(error),
     };
@@ -60,16 +61,25 @@ pub(crate) fn converge(input: Prove) -> Result<Proven> {
 }
 
 /// Tries one item after the other, so that only one needs room. Returns `None` in a plan.
-fn try_all(backups: &Backups<'_>, input: &Prove, items: &[Item], parts: &mut Vec<Part>) -> Result<Option<Findings>> {
+pub(crate) fn try_all(
+    backups: &Backups<'_>,
+    scratch: &str,
+    data_only: &[String],
+    items: &[Item],
+    parts: &mut Vec<Part>,
+) -> Result<Option<Findings>> {
     let host = Site { kit: PROVE, reads: vec!["elsewhere".to_owned()], ..backups.host() };
-    let free = host.lines(call(&input.name, "look_free").arg(&*input.scratch))?.concat().parse::<u64>();
+    let free = host.lines(call(&backups.key.name, "look_free").arg(scratch))?.concat().parse::<u64>();
     let free = free.ok().context("the free room can't be read")?;
     let (mut jobs, mut due) = (Vec::new(), Vec::new());
     for (item, saved) in items.iter().zip(backups.saved_amounts(items)?) {
-        let is_loaded = item.kind == "database" && !input.data_only.contains(&item.name);
+        let is_loaded = item.kind == "database" && !data_only.contains(&item.name);
         let fits = saved.room().saturating_mul(if is_loaded { 3 } else { 1 }) <= free - free / 10;
-        let job =
-            if fits { call(&input.name, "try_files").arg(&*input.scratch) } else { call(&input.name, "read_through") };
+        let job = if fits {
+            call(&backups.key.name, "try_files").arg(scratch)
+        } else {
+            call(&backups.key.name, "read_through")
+        };
         let load = if fits && is_loaded { Job::new("try_database").arg(&item.name) } else { Job::default() };
         jobs.push(job.arg(&item.snapshot.id).arg(&item.place).and(load));
         due.push((item, saved, fits, is_loaded));
@@ -80,7 +90,7 @@ fn try_all(backups: &Backups<'_>, input: &Prove, items: &[Item], parts: &mut Vec
         .min_by_key(|it| it.seconds())
         .context("the backup has nothing in it")?;
     let batch = backups.site.in_order().long_change(
-        format!("make a test restore of {}, from {}", input.name, night.said()),
+        format!("make a test restore of {}, from {}", backups.key.name, night.said()),
         PROVE,
         &jobs,
     )?;

@@ -11,7 +11,7 @@ use runbook_sdk::prelude::*;
 use crate::inputs::Save;
 use crate::items::{self, Volumes};
 use crate::repository::{Backups, check_databases, is_own, name_dropped, said, seconds_now};
-use crate::shell::{SAVE, USERS, call};
+use crate::shell::{SAVE, SAVE_SYSTEM, USERS, call};
 
 /// The start of the folders in which other actions stage data that they have judged themselves.
 const STAGED: &str = "/run/runbook-";
@@ -33,20 +33,20 @@ pub(crate) struct Part {
 #[derive(Default, Output)]
 pub(crate) struct Saved {
     /// ID of the snapshot.
-    snapshot: String,
+    pub(crate) snapshot: String,
     /// When it was made.
     time: String,
     /// Total size in bytes.
-    size: u64,
+    pub(crate) size: u64,
     /// Bytes that were new to the repository.
-    added: u64,
+    pub(crate) added: u64,
     /// What's in the snapshot.
     parts: Vec<Part>,
 }
 
 pub(crate) fn converge(input: Save) -> Result<Saved> {
     let machine = Machine::target("host")?;
-    let Save { paths, exclude, volumes, databases, stop_containers, stop_services, tags, name, .. } = &input;
+    let Save { paths, exclude, volumes, databases, stop_containers, stop_services, tags, .. } = &input;
     ensure!(
         !(paths.is_empty() && volumes.is_empty() && databases.is_empty()),
         "nothing to save: give `paths`, `volumes` or `databases`"
@@ -74,20 +74,45 @@ pub(crate) fn converge(input: Save) -> Result<Saved> {
     }
     let ledger = compare(&backups, &all, &input).if_known()?.unwrap_or_default();
     name_dropped(&ledger, &all, paths);
+    let stored = serde_json::to_string(&ledger)?;
+    let night = Night { is_whole_host: false, ledger: &ledger, stored, options: Vec::new() };
+    let Some(saved) = store(&backups, &all, &input, night)? else { return Ok(Saved::default()) };
+    let snapshot = backups.snapshot(&backups.all()?, Some(&saved.snapshot), &[])?;
+    if !tags.iter().any(|tag| tag == SUSPECT_TAG) {
+        backups.receipt(&snapshot.id, &began.to_string())?;
+    }
+    Ok(Saved { snapshot: snapshot.id, time: snapshot.time, ..saved })
+}
+
+/// A night that has been compared, and is about to be stored.
+pub(crate) struct Night<'n> {
+    pub(crate) is_whole_host: bool,
+    pub(crate) ledger: &'n Ledger,
+    /// The text of its `ledger.json`.
+    pub(crate) stored: String,
+    /// Further options for restic.
+    pub(crate) options: Vec<String>,
+}
+
+/// Makes the snapshot, and checks it. Fails if it's suspect, and returns `None` in a plan.
+pub(crate) fn store(backups: &Backups<'_>, all: &Snapshots, input: &Save, night: Night<'_>) -> Result<Option<Saved>> {
+    let (Save { paths, exclude, volumes, databases, tags, name, .. }, ledger) = (input, night.ledger);
+    let quiet = [input.stop_containers.as_slice(), input.stop_services.as_slice()].concat();
+    let is_large = night.is_whole_host || ledger.scan_option().is_some();
     // The action that has found it suspect also ends the run.
     let is_judged = tags.iter().any(|tag| tag == SUSPECT_TAG);
-    let mut alarms = ledger.alarms(&all);
+    let mut alarms = ledger.alarms(all);
     alarms.extend((is_judged && alarms.is_empty()).then(|| "it may have lost data".to_owned()));
-    let Some(lines) = save(&backups, &all, &input, &ledger, summary(name, paths, volumes, databases, &quiet))? else {
+    let Some(lines) = save(backups, all, input, night, summary(name, paths, volumes, databases, &quiet))? else {
         alarms.iter().for_each(|alarm| warn!("{alarm}"));
-        return backups.receipt_to_come().map(|()| Saved::default());
+        return backups.receipt_to_come().map(|()| None);
     };
     let BackupSummary { id, added, files, .. } = &BackupSummary::read(&lines)?;
-    let parts = parts(&backups, id, *files, &lines, &ledger)?;
+    let parts = parts(backups, id, files.filter(|_| is_large), &lines, ledger)?;
     for (link, folder) in lines.iter().filter_map(|line| line.strip_prefix("link\t")?.split_once('\t')) {
         if !paths.iter().chain(exclude).any(|path| is_in(folder, path)) {
             let fault = format!("{link} is a link, and is saved without the folder {folder}");
-            report_incomplete(&backups, id, &fault)?;
+            report_incomplete(backups, id, &fault)?;
             fail!("{fault}. Add that to `paths`, or else to `exclude`");
         }
     }
@@ -95,12 +120,8 @@ pub(crate) fn converge(input: Save) -> Result<Saved> {
         backups.report_suspect(&alarms)?;
         ensure!(is_judged, "{}", ledger.explain(&alarms));
     }
-    let snapshot = backups.snapshot(&backups.all()?, Some(id), &[])?;
-    if alarms.is_empty() {
-        backups.receipt(&snapshot.id, &began.to_string())?;
-    }
     let size = parts.iter().map(|part| part.size).sum();
-    Ok(Saved { snapshot: snapshot.id, time: snapshot.time, size, added: *added, parts })
+    Ok(Some(Saved { snapshot: id.clone(), time: String::new(), size, added: *added, parts }))
 }
 
 /// Compares each item with its last good copy, and returns tonight's ledger.
@@ -140,10 +161,14 @@ fn save(
     backups: &Backups<'_>,
     all: &Snapshots,
     input: &Save,
-    ledger: &Ledger,
+    Night { is_whole_host, ledger, stored, options }: Night<'_>,
     summary: String,
 ) -> Result<Option<Vec<String>>> {
-    let mut job = call(&input.name, "save_backup").args([&input.create.to_string(), "{ledger}", "{options}"]);
+    let (kit, job) = match is_whole_host {
+        true => (SAVE_SYSTEM, call(&input.name, "save_system_too").then("save_backup")),
+        false => (SAVE, call(&input.name, "save_backup")),
+    };
+    let mut job = job.args([&input.create.to_string(), "{ledger}", "{options}"]);
     let lists = [
         ("-paths", &input.paths),
         ("-exclude", &input.exclude),
@@ -160,9 +185,9 @@ fn save(
     let tags = ledger.tags().into_iter().filter(|tag| !input.tags.contains(tag)).chain([all.next_tag(&input.name)]);
     let tags = tags.chain(ledger.totals_tag());
     let scan = ledger.scan_option().filter(|_| !all.0.is_empty()).map(|option| format!("{option}\n"));
-    let options = scan.into_iter().chain(tags.map(|tag| format!("--tag={tag}\n")));
-    let command =
-        backups.site.change_command(SAVE, &[job])?.follow().temporary_file("ledger", serde_json::to_string(ledger)?);
+    let options =
+        scan.into_iter().chain(options.into_iter().map(|it| it + "\n")).chain(tags.map(|tag| format!("--tag={tag}\n")));
+    let command = backups.site.change_command(kit, &[job])?.follow().temporary_file("ledger", stored);
     let command = command.temporary_file("options", String::from_iter(options));
     let results =
         backups.site.batch(summary, command, 1).with(|change| change.repeats().alters([backups.facet()])).run()?;
@@ -187,7 +212,7 @@ fn parts(backups: &Backups<'_>, id: &str, files: Option<u64>, lines: &[String], 
     let counted = amounts.iter().map(|it| it.files).chain(others).fold(0, u64::saturating_add);
     amounts.extend(Amount::parse_all(&values("dump "), values("dump ").len())?);
     // Listing many files costs half as much as saving them, so that is only done if restic's own count differs.
-    if amounts.len() != names.len() || files != Some(counted) || ledger.scan_option().is_none() {
+    if amounts.len() != names.len() || files != Some(counted) {
         amounts = backups.amounts(id, &Vec::from_iter(paths.iter().map(String::as_str)))?;
     }
     let mut parts = Vec::new();

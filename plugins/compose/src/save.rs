@@ -10,7 +10,9 @@ mod snapshots;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use runbook_backup_core::coverage::{self, Covered};
 use runbook_backup_core::ledger::{Answers, Ledger};
+use runbook_backup_core::machine;
 use runbook_backup_core::snapshots::NUMBER_TAG;
 use runbook_sdk::prelude::*;
 
@@ -70,6 +72,8 @@ pub(crate) struct Saved {
     not_saved: Vec<String>,
     /// Those of its lines that are left out on purpose: excluded data, and the host's system.
     waived: Vec<String>,
+    /// Each disk and service of the host with its verdict, unless a backup of its system has those.
+    coverage: Vec<Covered>,
 }
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
@@ -187,8 +191,25 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
     }
     let waived =
         left_out_lines(picture.catalog.left_out.iter().filter(|it| [SYSTEM, EXCLUDED, EXCEPTED].contains(&&*it.why)));
+    let has_system = snapshots.0.iter().any(|it| it.host.strip_prefix(coverage::SYSTEM) == Some(name));
+    let coverage = if has_system { Vec::new() } else { account(&host, &picture.catalog, repository.folder())? };
     let stacks = picture.catalog.stacks.into_iter().filter(|it| it.as_of.is_none()).map(|stack| stack.name).collect();
-    Ok(Saved { snapshot: made.id, stacks, added: made.added, not_saved, waived })
+    Ok(Saved { snapshot: made.id, stacks, added: made.added, not_saved, waived, coverage })
+}
+
+/// Accounts for the rest of the host.
+fn account(host: &Site<'_>, catalog: &crate::catalog::Catalog, repository: Option<&str>) -> Result<Vec<Covered>> {
+    let [ended] = host.look_with(machine::KIT, [Job::new("look_machine")])?;
+    let facts = match ended.ok().and_then(machine::Facts::parse) {
+        Ok(facts) => facts,
+        Err(error) => return Ok(vec![coverage::Protection::Unprotected.of("services", error.message())]),
+    };
+    let (excluded, saved): (Vec<_>, Vec<_>) = catalog.places.iter().partition(|it| it.is_excluded);
+    let mounts = facts.mounts();
+    let own_disk =
+        repository.and_then(|it| machine::mount_of(&mounts, it)).map(|it| &*it.point).filter(|it| *it != "/");
+    let waived = Vec::from_iter(excluded.iter().map(|it| &*it.path).chain(own_disk));
+    Ok(coverage::of_containers(&facts, &Vec::from_iter(saved.iter().map(|it| (&*it.path, it.stored.bytes))), &waived))
 }
 
 /// Starts the containers that an earlier night has left standing. Returns the complaint if some don't start.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use runbook_backup_core::coverage::SYSTEM;
 use runbook_backup_core::jobs::Job;
 use runbook_backup_core::proof;
 use runbook_sdk::prelude::*;
@@ -40,7 +41,7 @@ pub(crate) struct Home {
     is_copy: bool,
     /// The names of the Docker hosts, with those that serve DNS or storage first.
     order: Vec<String>,
-    /// The last night and the stacks of each.
+    /// The last night and the stacks of each, and the last night of each system_HOST.
     backups: BTreeMap<String, String>,
 }
 
@@ -72,6 +73,9 @@ pub(crate) fn read(Read { login, skip }: Read) -> Result<Home> {
         backups.insert(name.clone(), format!("{}: {stacks}", night.minute()));
     }
     ranked.sort();
+    for night in all.0.iter().filter(|it| it.host.starts_with(SYSTEM) && it.has_tag("runbook")) {
+        backups.insert(night.host.clone(), format!("{}: its system", night.minute()));
+    }
     Ok(Home {
         text,
         is_copy: record(&all, COPY).is_some(),

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_backup_core::browse::{Answer, Entry, Night, Query};
 use runbook_backup_core::claim::SUSPECT_TAG;
+use runbook_backup_core::coverage::SYSTEM;
 use runbook_backup_core::jobs::Job;
 use runbook_backup_core::paths::{file_name, literal, parent};
 use runbook_backup_core::repository::Repository;
@@ -70,10 +71,18 @@ pub(crate) fn converge(Wanted { login, query: wanted }: Wanted) -> Result<Answer
     let (only, what) = wanted.subject();
 
     let mut answer = Answer::default();
-    for (name, nights) in by_name.into_iter().filter(|(name, _)| only.is_none_or(|it| it == *name)) {
+    let mut by_name = Vec::from_iter(by_name);
+    by_name.retain(|(name, _)| only.is_none_or(|it| it == *name || name.strip_prefix(SYSTEM) == Some(it)));
+    by_name.sort_by_key(|(name, _)| name.starts_with(SYSTEM));
+    for (name, nights) in by_name {
+        // The backup of a system leaves out what that of its containers has.
+        let host = name.strip_prefix(SYSTEM);
+        if answer.recipes.iter().any(|it| Some(&*it.name) == host) {
+            continue;
+        }
         let claim = nights.last().and_then(|it| claim_of(it));
         let is_other_claim = claim.as_ref().is_some_and(|it| !runbook_backup_core::paths::is_in(what, it));
-        let is_whole = what.is_empty() || what == name && !wanted.restore && only.is_none();
+        let is_whole = what.is_empty() || (what == name || Some(what) == host) && !wanted.restore && only.is_none();
         let series = Series { store: &store, all: &all, nights, what: if is_whole { "" } else { what } };
         if is_whole && wanted.night.is_empty() && !wanted.restore {
             answer.nights.extend(listing::rows(&series.nights, &all, None));
@@ -111,7 +120,19 @@ impl<'s> Series<'s> {
                 .filter(|it| matches!(it.kind, ItemKind::Stack | ItemKind::Path) && !it.path.ends_with("/_data"))
                 .map(|it| &it.name),
         );
-        let Some(found) = self.find(last, contents)? else {
+        // An item of a whole host that is suspect or has vanished is in its last good night.
+        let mut records = contents.system["items"].as_object().into_iter().flatten().rev();
+        let record = records.find(|(name, it)| {
+            let is_meant =
+                runbook_backup_core::paths::is_in(self.what, name) || name.ends_with(&format!("/{}", self.what));
+            is_meant && (it["suspect"].is_string() && !wanted.accept || contents.find(self.what).is_empty())
+        });
+        let good = record.filter(|_| wanted.restore).and_then(|(_, it)| self.all.find(it["good"].as_str()?));
+        let found = match good {
+            Some(night) => self.find(night, Contents::read(self.store, night)?)?,
+            None => self.find(last, contents)?,
+        };
+        let Some(found) = found else {
             answer.notes.push(format!("on {}, {name} had {names}", last.minute()));
             return Ok(());
         };
@@ -132,6 +153,7 @@ impl<'s> Series<'s> {
     /// Returns the last of the nights that has a good copy. `last` is the item in the very last one.
     fn choose(&self, last: Found<'s>, meant: &[&'s Snapshot], wanted: &Query) -> Result<Found<'s>> {
         let is_suspect = last.night.has_tag(SUSPECT_TAG)
+            && last.contents.system["profile"].is_null()
             && (last.contents.catalog.is_null() || !last.contents.suspects(&last.item, &last.path).is_empty());
         let is_good = wanted.accept || !is_suspect && !last.night.has_tag(INCOMPLETE_TAG);
         let is_part = last.path != last.item.path;
@@ -275,7 +297,9 @@ fn list_night(night: &Snapshot, contents: &Contents, answer: &mut Answer) {
             (format!("{}:{}", night.host, item.name), !matches!(item.kind, ItemKind::Stack | ItemKind::Database));
         answer.entries.push(Entry { name: what.clone(), what, about, is_folder });
     }
-    for (name, record) in contents.catalog["ledger"]["items"].as_object().into_iter().flatten() {
+    for (name, record) in
+        contents.catalog["ledger"]["items"].as_object().or(contents.system["items"].as_object()).into_iter().flatten()
+    {
         answer.suspects.extend(record["suspect"].is_string().then(|| name.clone()));
         answer.notes.extend(record["suspect"].as_str().map(|why| format!("{name} {why}")));
     }

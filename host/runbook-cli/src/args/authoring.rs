@@ -73,6 +73,9 @@ pub(crate) struct Init {
     /// Only give those hosts access to the backup's server, as a new machine needs it
     #[arg(long, conflicts_with_all = ["ansible", "yes"])]
     pub(crate) access: bool,
+    /// Like --backups, and also save all of these hosts: packages, settings, users and data
+    #[arg(long, value_name = "HOST", num_args = 1.., conflicts_with_all = ["ansible", "yes", "access"])]
+    pub(crate) system: Vec<String>,
     /// The program for hosts with another processor, such as runbook-aarch64
     #[arg(long, value_name = "FILE", conflicts_with_all = ["yes", "access"])]
     pub(crate) program: Vec<PathBuf>,

@@ -11,6 +11,12 @@ pub(crate) struct SaveNow {
     /// A stack or an item that is right as it is, although data are gone
     #[arg(long, value_name = "NAME")]
     pub(crate) accept: Vec<String>,
+    /// A disk or a folder that the backup of a whole host has from now on
+    #[arg(long, value_name = "HOST:PATH")]
+    pub(crate) include: Vec<String>,
+    /// A path or a pattern that it leaves out from now on
+    #[arg(long, value_name = "HOST:PATH")]
+    pub(crate) exclude: Vec<String>,
     #[command(flatten)]
     pub(crate) detail: Detail,
 }
@@ -87,6 +93,12 @@ pub(crate) struct RecoverHome {
     /// Take a suspect or torn stack as it is, or start one without these excluded data
     #[arg(long, value_name = "NAME")]
     pub(crate) accept: Vec<String>,
+    /// A package, unit or path that a whole host comes back without, or ssh, sudo, firewall, containers
+    #[arg(long, value_name = "NAME")]
+    pub(crate) without: Vec<String>,
+    /// Also restore a whole host onto a machine that is in use. Its files are moved aside
+    #[arg(long)]
+    pub(crate) replace: bool,
     /// The program for jobs on another processor
     #[arg(long, value_name = "FILE")]
     pub(crate) program: Vec<std::path::PathBuf>,

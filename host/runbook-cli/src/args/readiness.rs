@@ -38,6 +38,9 @@ pub(crate) struct Status {
     /// Stop expecting backups of this dataset or PVC, until it's saved again. Nothing is deleted
     #[arg(long, value_name = "NAME")]
     pub(crate) retire: Vec<String>,
+    /// Note in waived.txt that an unprotected disk, service or guest needs no backup
+    #[arg(long, value_name = "HOST:NAME")]
+    pub(crate) waive: Vec<String>,
     /// Print the status as one JSON object
     #[arg(long)]
     pub(crate) json: bool,

@@ -28,7 +28,8 @@ pub(crate) async fn save(args: args::SaveNow) -> Result<u8, ControllerError> {
     let query = args.what.map(|what| BackupQuery { what, ..BackupQuery::default() });
     // Something new is in no backup yet, so all hosts are saved.
     let known = if let Some(query) = &query { backups.find(query, &frontend).await.ok() } else { None };
-    for setup in backups.save(known.as_ref(), &args.accept, &frontend).await? {
+    let answers = [("accept", &args.accept[..]), ("include_paths", &args.include), ("exclude_paths", &args.exclude)];
+    for setup in backups.save(known.as_ref(), &answers, &frontend).await? {
         worst = worst.max(run_asking(setup, args.detail.verbose).await?);
         if worst == exit_code::CANCELLED {
             break;

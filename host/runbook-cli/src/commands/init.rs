@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use runbook_controller::error::ControllerError;
 use runbook_controller::init::backups::{self, Nights};
-use runbook_controller::init::{self, HostReport, Scheme, access};
+use runbook_controller::init::{self, HostReport, Scheme, access, system};
 use runbook_controller::recoveries::{CopyEvent, Recovery};
 use runbook_controller::session::{self, SessionRequest};
 use runbook_controller::setup::Setup;
@@ -13,7 +13,7 @@ use runbook_model::exit_code;
 
 use super::exec::run_part;
 use super::schedule;
-use crate::display::{Styles, Width, hint, print, safe, status};
+use crate::display::{Styles, Width, hint, print, print_coverage, safe, status};
 use crate::{args, error, frontend, prompts};
 
 /// The advice after each failure of the backup's setup.
@@ -28,7 +28,10 @@ pub(crate) async fn run(args: args::Init) -> Result<u8, ControllerError> {
     if args.access {
         return set_up_access(verbose).await;
     }
-    if args.backups {
+    if !args.system.is_empty() && prompts::can_ask() && !system::add(&args.system, &frontend)? {
+        return Ok(exit_code::CANCELLED);
+    }
+    if args.backups || !args.system.is_empty() {
         return set_up_all(backups::schemes(&frontend)?, &programs, verbose).await;
     }
 
@@ -37,6 +40,9 @@ pub(crate) async fn run(args: args::Init) -> Result<u8, ControllerError> {
     show_hosts(&hosts);
     print(&format!("wrote {INVENTORY_FILE}: your machines\nwrote {RUNBOOK_FILE}: a runbook that looks at them\n"));
     show_recoveries(&hosts);
+    if asks {
+        system::offer(&hosts, &frontend)?;
+    }
 
     let mut agreed = Vec::new();
     for scheme in Scheme::of_inventory()? {
@@ -55,7 +61,7 @@ pub(crate) async fn run(args: args::Init) -> Result<u8, ControllerError> {
 
 fn show_hosts(hosts: &[HostReport]) {
     let width = hosts.iter().map(|host| host.name.chars().count()).max().unwrap_or_default();
-    for HostReport { name, software } in hosts {
+    for HostReport { name, software, .. } in hosts {
         let found = match software {
             Ok(all) if all.is_empty() => "lets you in".to_owned(),
             Ok(all) => format!("runs {}", all.iter().map(|it| it.name).collect::<Vec<_>>().join(", ")),
@@ -82,8 +88,8 @@ pub(super) fn heading(text: &str) {
     print(&format!("\n{bold}{text}{bold:#}"));
 }
 
-async fn run_file(file: &str, verbose: bool) -> Result<u8, ControllerError> {
-    let request = SessionRequest { file: file.into(), ..SessionRequest::default() };
+async fn run_file(file: &str, vars: Vec<(String, String)>, verbose: bool) -> Result<u8, ControllerError> {
+    let request = SessionRequest { file: file.into(), vars, ..SessionRequest::default() };
     run_part(Setup { session: session::prepare(&request, &frontend::plain()).await?, file: request.file }, verbose)
         .await
 }
@@ -93,7 +99,7 @@ async fn set_up_access(verbose: bool) -> Result<u8, ControllerError> {
     let mut schemes = Scheme::of_inventory()?;
     schemes.retain(|scheme| Path::new(&scheme.restore()).exists() || Path::new(scheme.save()).exists());
     let mut worst = None;
-    for scheme in if schemes.is_empty() { vec![Scheme::Docker] } else { schemes } {
+    for scheme in if schemes.is_empty() { vec![Scheme::Hosts] } else { schemes } {
         if let Some(setup) = access::prepare(scheme, &scheme.hosts(), &frontend::plain()).await? {
             worst = worst.max(Some(run_part(setup, verbose).await?));
         }
@@ -155,7 +161,7 @@ async fn set_up_backup(scheme: Scheme, programs: &[PathBuf], verbose: bool) -> R
         }
     }
     heading("The first backup");
-    match run_file(scheme.save(), verbose).await? {
+    match save_once(scheme, verbose).await? {
         exit_code::SUCCESS => {}
         code => return stop(code, "this backup isn't complete"),
     }
@@ -164,13 +170,15 @@ async fn set_up_backup(scheme: Scheme, programs: &[PathBuf], verbose: bool) -> R
     if upkeep == exit_code::CANCELLED {
         return stop(upkeep, "saved once, but not scheduled");
     }
-    let mut proof = exit_code::SUCCESS;
-    if let Some(file) = scheme.prove() {
+    let (mut proof, mut unproven) = (exit_code::SUCCESS, Vec::new());
+    for file in scheme.proofs() {
         heading("A test restore, in a sandbox");
-        proof = run_file(file, verbose).await?;
-    }
-    if proof == exit_code::CANCELLED {
-        return stop(proof, "saved once, but neither proven nor scheduled");
+        match run_file(file, Vec::new(), verbose).await? {
+            exit_code::SUCCESS => continue,
+            exit_code::CANCELLED => return stop(exit_code::CANCELLED, "saved once, but neither proven nor scheduled"),
+            code => proof = code,
+        }
+        unproven.push(PathBuf::from(file));
     }
 
     // A backup that isn't proven is still better than none.
@@ -179,7 +187,7 @@ async fn set_up_backup(scheme: Scheme, programs: &[PathBuf], verbose: bool) -> R
         (proof == exit_code::SUCCESS, backups::ask_for_nights(scheme, programs, &frontend).await?);
     let scheduled = match nights {
         Some(mut nights) => {
-            nights.retain(|(_, job)| is_proven || job.file.to_str() != scheme.prove());
+            nights.retain(|(_, job)| !unproven.contains(&job.file));
             Some(schedule_jobs(nights, programs).await?)
         }
         None => None,
@@ -196,13 +204,35 @@ async fn set_up_backup(scheme: Scheme, programs: &[PathBuf], verbose: bool) -> R
         (true, _) => runbook_controller::status::refresh(Path::new("."), &frontend).await?,
     }
     show_recover_commands(scheme).await?;
-    print(match (scheme.prove().is_some(), scheduled.is_some()) {
+    print(match (!scheme.proofs().is_empty(), scheduled.is_some()) {
         (true, true) => "saved, proven and scheduled",
         (true, false) => "saved and proven, but not scheduled",
         (false, true) => "saved and scheduled",
         (false, false) => "saved, but not scheduled",
     });
     Ok(exit_code::SUCCESS)
+}
+
+/// Makes the first backup, shows what it has of each host, and asks about the rest. Returns the exit code.
+async fn save_once(scheme: Scheme, verbose: bool) -> Result<u8, ControllerError> {
+    for file in scheme.saves() {
+        match run_file(file, Vec::new(), verbose).await? {
+            exit_code::SUCCESS => {}
+            code => return Ok(code),
+        }
+    }
+    if scheme != Scheme::Hosts {
+        return Ok(exit_code::SUCCESS);
+    }
+    let found = runbook_controller::status::gather(Path::new("."))?;
+    print_coverage(&found);
+    match &system::ask_about_gaps(&found.coverage, &frontend::plain())?[..] {
+        [] => Ok(exit_code::SUCCESS),
+        paths => {
+            run_file(system::SAVE, vec![("include_paths".to_owned(), serde_json::json!(paths).to_string())], verbose)
+                .await
+        }
+    }
 }
 
 /// Stores the folder's inventory, runbooks and schedules in the repositories of these schemes. Returns the exit code.
@@ -232,7 +262,7 @@ async fn check_and_copy(scheme: Scheme, verbose: bool) -> Result<u8, ControllerE
     for (title, file) in [("A check of the repository", scheme.check()), ("The second copy", scheme.second_copy())] {
         let Some(file) = file else { continue };
         heading(title);
-        match run_file(&file, verbose).await? {
+        match run_file(&file, Vec::new(), verbose).await? {
             exit_code::SUCCESS => {}
             code => return Ok(code),
         }

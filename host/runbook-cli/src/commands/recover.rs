@@ -29,7 +29,13 @@ pub(crate) async fn run(args: args::RecoverHome) -> Result<u8, ControllerError> 
     let (frontend, verbose) = (frontend::plain(), args.detail.verbose);
     let (has_folder, options) = (
         RecoveryState::has_folder(args.repository.is_some())?,
-        RecoverOptions { signer: args.signer, night: args.night, accept: args.accept },
+        RecoverOptions {
+            signer: args.signer,
+            night: args.night,
+            accept: args.accept,
+            without: args.without,
+            replace: args.replace,
+        },
     );
     if !prompts::can_ask() {
         return Err(ControllerError::usage("a recovery needs answers, and there is no terminal"));
@@ -64,6 +70,9 @@ pub(crate) async fn run(args: args::RecoverHome) -> Result<u8, ControllerError> 
             run_asking(Setup { session, file: request.file }, verbose).await?,
             &format!("{title} isn't back, and no job is set up"),
         )?;
+        if let Some(host) = &host {
+            state.follow_host_key(host, &frontend).await?;
+        }
     }
 
     heading("The data are back. Now for the nights");

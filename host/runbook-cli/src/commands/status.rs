@@ -25,6 +25,9 @@ pub(crate) async fn run(args: &args::Status) -> Result<u8, ControllerError> {
     if !args.retire.is_empty() {
         status::retire(&args.folder, &args.retire)?;
     }
+    if !args.waive.is_empty() {
+        status::waive(&args.folder, &args.waive)?;
+    }
     let status = status::gather(&args.folder)?;
     if let Some(file) = &args.html {
         documents::save(file, &runbook_report::status::html(&status).map_err(ControllerError::internal)?)?;

@@ -20,6 +20,7 @@ pub(crate) fn print_status(status: &Status) {
     page.lines.extend(status.attention.first().and_then(|it| it.command.as_ref()).map(|it| format!("  {}", safe(it))));
 
     status.items.iter().for_each(|item| page.item(item));
+    page.coverage(status);
     if !status.unprotected.is_empty() {
         page.heading("Not protected");
         status.unprotected.iter().for_each(|fact| page.line(&format!("  {}", signed(fact)), 4));
@@ -81,7 +82,21 @@ struct Overview {
     width: Width,
 }
 
+/// Prints only the disks, services and guests of the saved hosts.
+pub(crate) fn print_coverage(status: &Status) {
+    let mut page = Overview { lines: Vec::new(), width: Width::of(&std::io::stdout()) };
+    page.coverage(status);
+    super::print(&page.lines.join("\n"));
+}
+
 impl Overview {
+    fn coverage(&mut self, status: &Status) {
+        for host in &status.coverage {
+            self.heading(&format!("{}: {}", host.host, host.summary));
+            host.facts.iter().for_each(|fact| self.line(&format!("  {}", signed(fact)), 4));
+        }
+    }
+
     fn line(&mut self, text: &str, indent: usize) {
         self.lines.push(self.width.wrap(text, indent));
     }

@@ -39,8 +39,9 @@ pub fn schemes(frontend: &Frontend) -> Result<Vec<Scheme>, ControllerError> {
         return Err(ControllerError::usage("the backup needs answers, and there is no terminal")
             .hint("in a script, use `runbook new --from compose-save`, `exec` and `schedule --store-secrets`"));
     }
-    if Scheme::of_inventory()?.is_empty() && !hosts_file::ask_for_label(Scheme::Docker.label(), frontend)? {
+    if Scheme::of_inventory()?.is_empty() && !hosts_file::ask_for_label(Scheme::Hosts.label(), frontend)? {
         return Err(ControllerError::usage(format!("no host in {INVENTORY_FILE} has the label \"docker\""))
+            .hint("`runbook init --system HOST` saves a machine without containers")
             .hint("the nodes of a cluster need the labels that docs/guides/cluster.md lists"));
     }
     Scheme::of_inventory()
@@ -63,7 +64,7 @@ pub async fn ask_and_write(
     repositories::ask_for_first(scheme, input, &inventory, frontend)?;
     repositories::ask_for_password(scheme, frontend)?;
     let question = format!("Remove old backups, and keep {KEEP} ones?");
-    let prunes = !Path::new(scheme.save()).exists() && frontend.agrees(&question, true)?;
+    let prunes = scheme.saves().iter().any(|it| !Path::new(it).exists()) && frontend.agrees(&question, true)?;
     scheme.write_save(if prunes { KEEP } else { "" }, report)?;
     scheme.write_upkeep("check", &table([]), report)?;
     repositories::ask_for_copy(scheme, &inventory, frontend)?;
@@ -109,11 +110,11 @@ pub async fn ask_for_nights(
     hosts.retain(|name| !is_any_local && transport::uses_ssh(&inventory.hosts[*name]));
     // The jobs of a cluster store its password, so they stay away from the Docker hosts, and from what those can read.
     if matches!(scheme, Scheme::Cluster(_)) && Scheme::has_outsiders() {
-        let server = repositories::address(Scheme::Docker).and_then(|it| server_of(&it, inventory));
+        let server = repositories::address(Scheme::Hosts).and_then(|it| server_of(&it, inventory));
         if let Some(node) = server.filter(|server| saved.contains(server)) {
             frontend.hint(&format!("the Docker hosts can read files on {node}, which has their repository: move that"));
         }
-        hosts.retain(|name| Some(*name) != server && (saved.contains(name) || !Scheme::Docker.hosts().contains(name)));
+        hosts.retain(|name| Some(*name) != server && (saved.contains(name) || !Scheme::Hosts.hosts().contains(name)));
     }
     let surveys = futures::future::join_all(hosts.iter().map(|host| Survey::of(&reader, host))).await;
     reader.close().await;
@@ -145,8 +146,8 @@ pub async fn ask_for_nights(
         ask_until(frontend, &format!("{question} [{default}] "), parse)
     };
     let save_at = time("When should it save?", "03:00")?;
-    let prove = scheme.prove().map(|file| time("When should it prove the backup?", "sun 06:00").map(|at| (file, at)));
-    let prove = prove.transpose()?;
+    let prove_at =
+        scheme.proofs().first().map(|_| time("When should it prove the backup?", "sun 06:00")).transpose()?;
     let Monitoring { ping, notify, .. } = ask_for_monitoring(frontend)?;
 
     let job = |file: &str, when, ping| ScheduleOptions {
@@ -154,7 +155,7 @@ pub async fn ask_for_nights(
         vars: Vec::new(),
         exec: true,
         // The user has chosen the retention, which is the only question.
-        yes: file == scheme.save() || Some(file) == scheme.second_copy().as_deref(),
+        yes: scheme.saves().contains(&file) || Some(file) == scheme.second_copy().as_deref(),
         when,
         monitoring: Monitoring { ping, notify: notify.clone(), metrics: None },
         store_secrets: false,
@@ -162,17 +163,21 @@ pub async fn ask_for_nights(
     };
     let host = (host != HERE).then(|| host.to_owned());
     let night = save_at.next(Timestamp::now(), &TimeZone::UTC, 1).first().map(|it| it.time()).unwrap_or_default();
-    let later = |hours: i64| {
-        ScheduleTime::parse(&night.wrapping_add(hours.hours()).strftime("%H:%M").to_string())
+    let later = |minutes: i64| {
+        ScheduleTime::parse(&night.wrapping_add(minutes.minutes()).strftime("%H:%M").to_string())
             .map_err(ControllerError::internal)
     };
     let mut jobs = vec![(host.clone(), job(scheme.save(), save_at, ping))];
-    jobs.extend(prove.map(|(file, at)| (host.clone(), job(file, at, None))));
+    for file in &scheme.saves()[1..] {
+        jobs.push((host.clone(), job(file, later(30)?, None)));
+    }
+    let proofs = scheme.proofs().into_iter().zip(prove_at.iter().cycle());
+    jobs.extend(proofs.map(|(file, at)| (host.clone(), job(file, at.clone(), None))));
     if let Some(file) = scheme.check() {
-        jobs.push((host, job(&file, later(1)?, None)));
+        jobs.push((host, job(&file, later(60)?, None)));
     }
     if let Some(file) = scheme.second_copy() {
-        jobs.push((hosts_file::labelled(KEEPER).pop(), job(&file, later(2)?, None)));
+        jobs.push((hosts_file::labelled(KEEPER).pop(), job(&file, later(120)?, None)));
     }
     Ok(Some(jobs))
 }

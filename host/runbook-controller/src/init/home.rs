@@ -130,6 +130,7 @@ impl HomeDescription {
             }
             std::env::set_current_dir(&here).map_err(ControllerError::internal)?;
         }
+        paths.extend(Some(here.join(status::WAIVED_FILE)).filter(|it| it.exists()));
         let mut take =
             |bytes: Vec<u8>| room.checked_sub(bytes.len()).map(|left| room = left).map(|()| BASE64.encode(bytes));
         for path in paths {
@@ -141,7 +142,9 @@ impl HomeDescription {
                     true => (name == Path::new(INVENTORY_FILE)).then(|| it.to_string().into_bytes()),
                     false => bytes,
                 },
-                None => bytes.filter(|it| it.starts_with(b"\0asm") || name == Path::new("runbook.lock")),
+                None => bytes.filter(|it| {
+                    it.starts_with(b"\0asm") || ["runbook.lock", status::WAIVED_FILE].map(Path::new).contains(&&*name)
+                }),
             };
             match content.filter(|_| name.is_relative()).and_then(&mut take) {
                 Some(content) => drop(self.files.insert(name, content)),

@@ -82,6 +82,9 @@ const SOFTWARE: [Software; 13] = [
 pub struct HostReport {
     /// The name that the user has for it.
     pub name: String,
+    /// Its name in the inventory, and true if its own system serves something.
+    pub(super) id: String,
+    pub(super) serves: bool,
     /// The software that runs there, or the reason why the login failed.
     pub software: Result<Vec<&'static Software>, String>,
 }
@@ -112,6 +115,11 @@ pub(super) async fn label_hosts(
 
     let report = |(host, survey): (&mut DiscoveredHost, Result<Survey, _>)| HostReport {
         name: host.name.clone(),
+        id: host.id.clone(),
+        serves: !host.is_local
+            && survey
+                .as_ref()
+                .is_ok_and(|it| it.has("systemd", "yes") && (it.has("listens", "yes") || it.has("runs", "docker"))),
         software: survey.map(|survey| label(host, &survey)).map_err(|error| format!("{error}")),
     };
     let reports = hosts.iter_mut().zip(surveys).map(report).collect();

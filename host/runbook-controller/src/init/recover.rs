@@ -13,7 +13,7 @@ use toml::{Table, Value};
 use self::machines::{login_of, parse_login, pin_host_key};
 use super::backups::{Nights, ask_for_monitoring, ask_until};
 use super::home::{self, HomeJob};
-use super::{Scheme, repositories};
+use super::{Scheme, repositories, system};
 use crate::backup_place::Place;
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
@@ -21,6 +21,7 @@ use crate::monitoring::Monitoring;
 use crate::recoveries::{INVENTORY_FILE, hosts_file};
 use crate::schedule::{ScheduleOptions, ScheduleTime};
 use crate::session::SessionRequest;
+use crate::status::SYSTEM;
 use crate::status_store;
 
 pub use folder::RepositoryReader;
@@ -36,6 +37,10 @@ pub struct RecoverOptions {
     pub night: Option<String>,
     /// The input `accept` of the Docker hosts' recovery.
     pub accept: Vec<String>,
+    /// The input `without` of the recovery of whole hosts.
+    pub without: Vec<String>,
+    /// Its input `replace`.
+    pub replace: bool,
 }
 
 /// A recovery that is under way.
@@ -47,6 +52,8 @@ pub struct RecoveryState {
     order: Vec<String>,
     backups: BTreeMap<String, String>,
     jobs: Vec<HomeJob>,
+    /// The host keys that the lost machines had.
+    old_keys: BTreeMap<String, String>,
     /// The machines that are replaced.
     pub lost: Vec<String>,
 }
@@ -117,7 +124,8 @@ impl RecoveryState {
             let keys = hosts_file::host(&name);
             let labels = keys.get("labels").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
             let own = format!("{name:12} {}  {}", login_of(&keys), Vec::from_iter(labels).join(", "));
-            [own].into_iter().chain(self.backups.get(&name).map(|it| format!("{:12} saved {}", "", safe(it))))
+            let backups = [format!("{SYSTEM}{name}"), name].into_iter().filter_map(|it| self.backups.get(&it));
+            [own].into_iter().chain(backups.map(|it| format!("{:12} saved {}", "", safe(it))))
         };
         hosts_file::hosts().into_iter().flat_map(lines).collect()
     }
@@ -144,6 +152,9 @@ impl RecoveryState {
             {
                 continue;
             }
+            if let Some(key) = keys.get("host_key").and_then(Value::as_str) {
+                self.old_keys.entry(name.clone()).or_insert_with(|| key.to_owned());
+            }
             // Without a description of the home, only a host's name is known.
             if is_lost || !keys.contains_key("user") {
                 let intro = match is_lost {
@@ -155,7 +166,7 @@ impl RecoveryState {
                 })?);
                 keys.remove("transport");
             }
-            match pin_host_key(name, &mut keys, frontend).await {
+            match pin_host_key(name, &mut keys, &[], frontend).await {
                 Err(error) if !is_lost => frontend.hint(error.message.trim_start_matches("stopped: ")),
                 pinned => pinned.and_then(|()| hosts_file::declare("hosts", name, &keys))?,
             }
@@ -188,7 +199,7 @@ impl RecoveryState {
             // A cluster's recovery wouldn't ask, since it also works without a repository.
             let variable = scheme.password_variable();
             if scheme.repository_input().is_some()
-                && scheme != Scheme::Docker
+                && scheme != Scheme::Hosts
                 && frontend.credentials.variable(variable).is_none()
             {
                 let typed =
@@ -212,10 +223,16 @@ impl RecoveryState {
                 }
             }
             let mut vars = Vec::from_iter(scheme.repository_input().zip(copy.as_deref()));
-            if scheme == Scheme::Docker {
+            if scheme == Scheme::Hosts {
                 vars.extend(options.night.as_deref().map(|night| ("night", night)));
                 vars.extend((!options.accept.is_empty()).then_some(("accept", &*accept)));
-                runs.extend(lost.iter().map(|host| run(host.clone(), scheme.restore(), &vars, Some(host))));
+                let (without, replace) = (serde_json::json!(options.without).to_string(), options.replace.to_string());
+                let mut whole = [&vars[..], &[("old_host_is_gone", "true"), ("replace", &replace)]].concat();
+                whole.extend((!options.without.is_empty()).then_some(("without", &*without)));
+                runs.extend(lost.iter().map(|host| match system::has(host) {
+                    true => run(host.clone(), system::RESTORE.to_owned(), &whole, Some(host)),
+                    false => run(host.clone(), scheme.restore(), &vars, Some(host)),
+                }));
             } else if !lost.is_empty() {
                 runs.push(run(scheme.subject(), scheme.restore(), &vars, None));
             }
@@ -225,6 +242,18 @@ impl RecoveryState {
             frontend.hint(&format!("nothing is restored onto {host}, since `init` has set up no backup of it"));
         }
         Ok(runs.into_iter().chain(repairs).collect())
+    }
+
+    /// Pins the host key that a machine has taken over from the lost one.
+    pub async fn follow_host_key(&self, name: &str, frontend: &Frontend) -> Result<(), ControllerError> {
+        if !system::has(name) {
+            return Ok(());
+        }
+        let mut keys = hosts_file::host(name);
+        let pinned = keys.get("host_key").and_then(Value::as_str).map(str::to_owned);
+        let known = Vec::from_iter(pinned.into_iter().chain(self.old_keys.get(name).cloned()));
+        pin_host_key(name, &mut keys, &known, frontend).await?;
+        hosts_file::declare("hosts", name, &keys)
     }
 
     /// Returns the jobs that the home had, or `None` if they aren't known.

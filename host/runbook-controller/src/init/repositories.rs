@@ -60,7 +60,7 @@ pub(super) fn ask_for_first(
         return scheme.set_repository(input, name);
     }
     let earlier = answer(scheme).filter(|name| declared.contains_key(name));
-    let name = earlier.unwrap_or_else(|| free_name(if scheme == Scheme::Docker { "main" } else { "cluster" }));
+    let name = earlier.unwrap_or_else(|| free_name(if scheme == Scheme::Hosts { "main" } else { "cluster" }));
     let is_at_home = address.starts_with('/') || server_of(&address, inventory).is_some();
     let mut keys = ask_for_details(&name, &address, is_at_home, frontend)?;
     keys.extend(declared.get(&name).and_then(|it| Some(("password".to_owned(), it.get("password")?.clone()))));
@@ -141,7 +141,7 @@ pub(super) fn ask_for_copy(scheme: Scheme, inventory: &Inventory, frontend: &Fro
     let (is_folder, login) = (place.starts_with('/'), ssh_config::login(&inventory.hosts[&keeper], inventory)?);
     let shared =
         SftpFolder { user: Some(READER.to_owned()), host: login.address, port: Some(login.port), path: place.clone() };
-    let own = free_name(if scheme == Scheme::Docker { "copy" } else { "cluster_copy" });
+    let own = free_name(if scheme == Scheme::Hosts { "copy" } else { "cluster_copy" });
     let mut keys = ask_for_details(&own, &if is_folder { shared.to_string() } else { place }, false, frontend)?;
     keys.insert("copy_of".to_owned(), name.into());
     keys.extend(is_folder.then(|| ("host".to_owned(), keeper.as_str().into())));
@@ -152,13 +152,13 @@ pub(super) fn ask_for_copy(scheme: Scheme, inventory: &Inventory, frontend: &Fro
 fn ask_for_address(scheme: Scheme, inventory: &Inventory, frontend: &Frontend) -> Result<String, ControllerError> {
     let (saved, known, keepers) = (scheme.hosts(), address(scheme), hosts_file::labelled(KEEPER));
     let is_node =
-        |name: &String| scheme == Scheme::Docker && Scheme::cluster_hosts().contains(name) && Scheme::has_outsiders();
+        |name: &String| scheme == Scheme::Hosts && Scheme::cluster_hosts().contains(name) && Scheme::has_outsiders();
     let others = inventory.hosts.values().filter(|it| transport::uses_ssh(it) && !saved.contains(&it.name));
     let mut others = others.filter(|it| !is_node(&it.name) && !keepers.contains(&it.name));
-    let folder = if scheme == Scheme::Docker { "restic" } else { "restic-cluster" };
+    let folder = if scheme == Scheme::Hosts { "restic" } else { "restic-cluster" };
     let offer =
         known.clone().or_else(|| others.next().map(|host| format!("{}:{folder}", host.name))).unwrap_or_default();
-    let of_docker = address(Scheme::Docker).filter(|_| scheme != Scheme::Docker && !Scheme::Docker.hosts().is_empty());
+    let of_docker = address(Scheme::Hosts).filter(|_| scheme != Scheme::Hosts && !Scheme::Hosts.hosts().is_empty());
     let question = format!(
         "The backup goes into a restic repository, best on another machine: HOST:FOLDER,\ns3:https://SERVER/BUCKET \
          or rest:https://SERVER/NAME.\nWhere is it, or where should it be? [{offer}] "
@@ -228,7 +228,7 @@ fn real_repository(typed: &str, inventory: &Inventory) -> Result<String, String>
 }
 
 pub(super) fn ask_for_password(scheme: Scheme, frontend: &Frontend) -> Result<(), ControllerError> {
-    let (variable, usual) = (scheme.password_variable(), Scheme::Docker.password_variable());
+    let (variable, usual) = (scheme.password_variable(), Scheme::Hosts.password_variable());
     let of_docker = frontend.credentials.variable(usual).filter(|_| variable != usual);
     let ask = |question: &str| {
         frontend.prompts.ask(question, false).ok_or_else(|| ControllerError::usage("stopped: there is no answer"))

@@ -5,13 +5,14 @@ use std::path::Path;
 use runbook_traits::backend::Secrets;
 use toml::{Table, Value};
 
+use super::system;
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::reader::TargetReader;
 use crate::recoveries::{CopyEvent, INVENTORY_FILE, Recovery, hosts_file};
 use crate::setup::table;
 use crate::survey::Survey;
-use crate::{session, ssh_config};
+use crate::{files, session, ssh_config};
 
 /// The variable with the password of a repository, unless a cluster needs one of its own.
 const PASSWORD: &str = "RESTIC_PASSWORD";
@@ -20,8 +21,8 @@ const CLUSTER_PASSWORD: &str = "CLUSTER_PASSWORD";
 /// Something that `init` can protect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scheme {
-    /// The stacks of Docker hosts.
-    Docker,
+    /// The stacks of Docker hosts, and whole hosts. They share a repository.
+    Hosts,
     /// A cluster's datastore, keys and volumes.
     Cluster(&'static Distribution),
     /// The backups that UniFi's controller makes.
@@ -50,7 +51,6 @@ static DISTRIBUTIONS: [Distribution; 4] = [
 impl Scheme {
     /// Returns those that the labels of the current folder's inventory call for.
     pub fn of_inventory() -> Result<Vec<Self>, ControllerError> {
-        let has = |label: &str| !hosts_file::labelled(label).is_empty();
         let saved = hosts_file::labelled("datastore");
         let is_saved = |it: &&Distribution| hosts_file::labelled(it.label).iter().any(|host| saved.contains(host));
         let clusters = Vec::from_iter(DISTRIBUTIONS.iter().filter(is_saved).map(Self::Cluster));
@@ -58,7 +58,7 @@ impl Scheme {
             return Err(ControllerError::usage("hosts of several kinds of cluster have the label \"datastore\"")
                 .hint(format!("give each cluster a folder, with a {INVENTORY_FILE} of its own")));
         }
-        let [docker, unifi] = [Self::Docker, Self::Unifi].map(|it| has(it.label()).then_some(it));
+        let [docker, unifi] = [Self::Hosts, Self::Unifi].map(|it| (!it.hosts().is_empty()).then_some(it));
         Ok(docker.into_iter().chain(clusters).chain(unifi).collect())
     }
 
@@ -66,7 +66,7 @@ impl Scheme {
     pub fn subject(self) -> String {
         let hosts = hosts_file::labelled(self.label()).join(", ");
         match self {
-            Self::Docker => hosts,
+            Self::Hosts => self.hosts().join(", "),
             Self::Cluster(_) => format!("the cluster on {hosts}"),
             Self::Unifi => format!("UniFi on {hosts}"),
         }
@@ -75,7 +75,7 @@ impl Scheme {
     /// The label of the hosts that it's about.
     pub(super) fn label(self) -> &'static str {
         match self {
-            Self::Docker => "docker",
+            Self::Hosts => "docker",
             Self::Cluster(_) => "datastore",
             Self::Unifi => "controller",
         }
@@ -85,6 +85,7 @@ impl Scheme {
     pub fn hosts(self) -> Vec<String> {
         let mut hosts = hosts_file::labelled(self.label());
         let nodes = hosts_file::labelled("nodes").into_iter().filter(|_| matches!(self, Self::Cluster(_)));
+        let nodes = nodes.chain(hosts_file::labelled(system::LABEL).into_iter().filter(|_| self == Self::Hosts));
         hosts.extend(Vec::from_iter(nodes.filter(|node| !hosts.contains(node))));
         hosts
     }
@@ -96,24 +97,38 @@ impl Scheme {
 
     /// True if a Docker host is no node of the cluster.
     pub(super) fn has_outsiders() -> bool {
-        Self::Docker.hosts().iter().any(|host| !Self::cluster_hosts().contains(host))
+        Self::Hosts.hosts().iter().any(|host| !Self::cluster_hosts().contains(host))
     }
 
-    /// The runbook that makes the backup.
-    pub fn save(self) -> &'static str {
-        match self {
-            Self::Docker => "compose-save.toml",
-            Self::Cluster(_) => "cluster-save.toml",
-            Self::Unifi => "network-controller-backup.toml",
+    /// Returns those of two values that the inventory calls for: one for the containers, and one for whole hosts.
+    fn for_hosts(containers: &'static str, whole: &'static str) -> Vec<&'static str> {
+        match ["docker", system::LABEL].map(|label| !hosts_file::labelled(label).is_empty()) {
+            [true, true] => vec![containers, whole],
+            [false, true] => vec![whole],
+            [_, false] => vec![containers],
         }
     }
 
-    /// The runbook that makes a test restore. UniFi's backup is tested when it's copied.
-    pub fn prove(self) -> Option<&'static str> {
+    /// The runbooks that make the backup, in their order.
+    pub fn saves(self) -> Vec<&'static str> {
         match self {
-            Self::Docker => Some("compose-prove.toml"),
-            Self::Cluster(_) => Some("cluster-prove.toml"),
-            Self::Unifi => None,
+            Self::Hosts => Self::for_hosts("compose-save.toml", system::SAVE),
+            Self::Cluster(_) => vec!["cluster-save.toml"],
+            Self::Unifi => vec!["network-controller-backup.toml"],
+        }
+    }
+
+    /// The first of them.
+    pub fn save(self) -> &'static str {
+        self.saves()[0]
+    }
+
+    /// The runbooks that make a test restore. UniFi's backup is tested when it's copied.
+    pub fn proofs(self) -> Vec<&'static str> {
+        match self {
+            Self::Hosts => Self::for_hosts("compose-prove.toml", "system-prove.toml"),
+            Self::Cluster(_) => vec!["cluster-prove.toml"],
+            Self::Unifi => Vec::new(),
         }
     }
 
@@ -128,7 +143,7 @@ impl Scheme {
     }
 
     fn upkeep(self, task: &str) -> String {
-        format!("{}repository-{task}.toml", if self == Self::Docker { "" } else { "cluster-" })
+        format!("{}repository-{task}.toml", if self == Self::Hosts { "" } else { "cluster-" })
     }
 
     /// Writes one of those two runbooks. Each repository has its own, since a job has one name and one password.
@@ -140,19 +155,26 @@ impl Scheme {
     ) -> Result<(), ControllerError> {
         let (recovery, file) = (Recovery::find(&format!("repository-{task}"))?, self.upkeep(task));
         let adapt = |text: String| match self {
-            Self::Docker => text,
+            Self::Hosts => text,
             _ => {
                 let text = text.replace(recovery.name, file.trim_end_matches(".toml"));
                 text.replace("on = \"docker\"", "on = \"nodes\"").replace(PASSWORD, self.password_variable())
             }
         };
-        recovery.copy_with(&file, answers, &adapt, report)
+        recovery.copy_with(&file, answers, &adapt, report)?;
+        // The check records the keys of each saved host, also of one that was added later.
+        let labels = Self::for_hosts("docker", system::LABEL);
+        if self == Self::Hosts && task == "check" && labels != ["docker"] {
+            let text = files::read_text(Path::new(&file)).map_err(ControllerError::usage)?;
+            files::write(Path::new(&file), text.replace("\non = \"docker\"", &format!("\non = {labels:?}")))?;
+        }
+        Ok(())
     }
 
     /// The runbook that restores it.
     pub fn restore(self) -> String {
         let name = match self {
-            Self::Docker => "compose-host",
+            Self::Hosts => Self::for_hosts("compose-host", "system-restore")[0],
             Self::Cluster(distribution) => distribution.recovery,
             Self::Unifi => "network-controller",
         };
@@ -162,7 +184,7 @@ impl Scheme {
     /// The input with its restic repository, if it has one.
     pub(super) fn repository_input(self) -> Option<&'static str> {
         match self {
-            Self::Docker => Some("repository"),
+            Self::Hosts => Some("repository"),
             Self::Cluster(_) => Some("cluster_repository"),
             Self::Unifi => None,
         }
@@ -181,8 +203,10 @@ impl Scheme {
         report: &dyn Fn(CopyEvent<'_>),
     ) -> Result<(), ControllerError> {
         let Self::Cluster(distribution) = self else {
-            let files = [Some(self.restore()), self.prove().map(str::to_owned)];
-            return files.iter().flatten().try_for_each(|file| self.copy(file, &Table::new(), report));
+            let mut files = vec![self.restore()];
+            let whole = Self::for_hosts("", system::RESTORE).into_iter().skip(1).filter(|_| self == Self::Hosts);
+            files.extend(whole.chain(self.proofs()).map(str::to_owned));
+            return files.iter().try_for_each(|file| self.copy(file, &Table::new(), report));
         };
         let mut answers = self.answers();
         if distribution.label == TALOS && !Path::new(self.save()).exists() {
@@ -223,7 +247,7 @@ impl Scheme {
     pub(super) fn write_save(self, keep: &str, report: &dyn Fn(CopyEvent<'_>)) -> Result<(), ControllerError> {
         let mut answers = self.answers();
         answers.insert("keep".to_owned(), keep.into());
-        self.copy(self.save(), &answers, report)
+        self.saves().iter().try_for_each(|file| self.copy(file, &answers, report))
     }
 
     /// Notes the repository in the inventory. The runbooks for PVCs have the same input as those for Docker.
@@ -246,7 +270,7 @@ impl Scheme {
                 let control = control.as_ref().and_then(Value::as_str).unwrap_or_default();
                 distribution.adapt(file, &text, &host, control).replace(PASSWORD, self.password_variable())
             }
-            Self::Docker | Self::Unifi => text,
+            Self::Hosts | Self::Unifi => text,
         };
         Recovery::find(file.trim_end_matches(".toml"))?.copy_with(file, answers, &adapt, report)
     }

@@ -110,6 +110,12 @@ pub(super) struct BackupDigest {
     pub(super) only_started: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) waived: String,
+    /// The output `coverage`, with a line for each state, name and text.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) coverage: String,
+    /// The output with the things of which a test restore has only checked the files.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) files_only: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) snapshot: String,
 }
@@ -210,6 +216,11 @@ impl RunDigest {
                     for (_, backup) in backups.iter_mut().filter(|(issuer, _)| *issuer == instance) {
                         (backup.stacks, backup.not_saved) = (lines(STACKS), lines(NOT_SAVED));
                         (backup.only_started, backup.waived) = (lines(ONLY_STARTED), lines(WAIVED));
+                        let covered = outputs["coverage"].as_array().into_iter().flatten().map(|it| {
+                            let field = |key| it[key].as_str().unwrap_or_default().replace(['\t', '\n'], " ");
+                            ["state", "name", "text"].map(field).join("\t") + "\n"
+                        });
+                        (backup.coverage, backup.files_only) = (covered.collect(), lines("files_only"));
                         backup.snapshot = outputs[SNAPSHOT].as_str().unwrap_or_default().chars().take(8).collect();
                     }
                 }

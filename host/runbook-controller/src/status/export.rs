@@ -39,6 +39,13 @@ fn results(file: &Path, most: usize) -> Result<JobResults, ControllerError> {
     let mut runs: Vec<RunDigest> = digests.runs.into_iter().filter(|run| run.runbook == name).collect();
     runs.drain(..runs.len().saturating_sub(most));
     runs.iter_mut().for_each(|run| run.is_live = live.contains(&run.run));
+    let mut covered = std::collections::BTreeSet::new();
+    for backup in runs.iter_mut().rev().flat_map(|run| &mut run.backups) {
+        // Only the last one is shown.
+        if !covered.insert((backup.subject.clone(), backup.is_test)) {
+            backup.coverage.clear();
+        }
+    }
     let drift = status_store::read(&status_store::path("drift", &status_store::identity(file))?);
     let (drift, zone) = (drift.map_err(ControllerError::invalid)?, TimeZone::system().iana_name().map(str::to_owned));
     let attempt = status_store::read(&StoredAttempt::path(file)?).map_err(ControllerError::invalid)?;
@@ -58,6 +65,11 @@ pub fn leave_result(file: &Path, began: u64) {
     results.runs.retain(|run| run.started >= began);
     // The cluster knows the end of each pod.
     results.attempt = None;
+    for backup in results.runs.iter_mut().flat_map(|run| &mut run.backups) {
+        let gaps =
+            backup.coverage.split_inclusive('\n').filter(|it| it.starts_with("unprotected") || it.contains("\t\t"));
+        backup.coverage = gaps.take(8).collect();
+    }
     let mut text = serde_json::to_vec(&results).unwrap_or_default();
     // What doesn't fit stays unknown. A run with a fault has failed, which is still known.
     let drop_one = |run: &mut RunDigest| run.backups.pop().is_some() || run.faults.pop().is_some();

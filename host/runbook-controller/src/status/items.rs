@@ -133,7 +133,12 @@ pub(super) fn judge(
         match subjects.first().map(|(.., is_whole)| *is_whole).or(has_volumes.then_some(false)) {
             None => judge.add_unprotected(target, base.clone(), needs_backup == Some(&true)),
             Some(false) if needs_backup.is_some() => {
-                let backup = Fact::new(FactState::Neutral, "only of its datasets", None);
+                let is_whole = subjects.iter().any(|it| it.0.starts_with(super::coverage::SYSTEM));
+                let backup = Fact::new(
+                    FactState::Neutral,
+                    if is_whole { "of its whole system, below" } else { "only of its datasets" },
+                    None,
+                );
                 judge.items.push(StatusItem { restore: backup.clone(), backup, ..base.clone() });
             }
             Some(_) => {}
@@ -283,6 +288,10 @@ impl<'e> BackupJudge<'_, 'e> {
         }
         if let Some(seen) = history.test {
             item.restore = fact(seen, Aging::TestRestore, FactState::Unknown, verdict);
+            if !seen.backup.files_only.is_empty() {
+                item.restore.text +=
+                    &one_line(&format!("; files only for {}", seen.backup.files_only.replace('\n', ", ")));
+            }
         }
         if !item.restore.at.is_some_and(|at| limits.is_fresh(Aging::TestRestore, at, now)) {
             let since = item.restore.at.map_or_else(|| "yet".to_owned(), |at| format!("since {}", verdict.ago(at)));

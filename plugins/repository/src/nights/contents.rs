@@ -1,10 +1,11 @@
 //! The things in one night that a person can name: stacks, volumes, PVCs, databases and paths.
 
 use runbook_backup_core::claim::ORIGIN_TAG;
+use runbook_backup_core::coverage::SYSTEM;
 use runbook_backup_core::jobs::Job;
 use runbook_backup_core::paths::{is_in, join, outermost, rebase};
 use runbook_backup_core::repository::data_folder;
-use runbook_backup_core::snapshots::Snapshot;
+use runbook_backup_core::snapshots::{NUMBER_TAG, Snapshot};
 use runbook_backup_core::words::list;
 use runbook_sdk::prelude::*;
 
@@ -52,6 +53,8 @@ pub(crate) struct Contents {
     pub(super) items: Vec<Item>,
     /// The catalog of a Docker host, whose format is that of the plugin `compose`. Otherwise null.
     pub(super) catalog: Value,
+    /// The ledger of a whole host, with its profile. Otherwise null.
+    pub(super) system: Value,
 }
 
 pub(super) fn each<'v>(value: &'v Value, key: &str) -> std::slice::Iter<'v, Value> {
@@ -94,7 +97,9 @@ impl Contents {
                 all.find(&night.id).iter().flat_map(|it| &it.paths).map(|it| Item::new(ItemKind::Path, it, it)),
             );
         }
-        Ok(Self { items, catalog: Value::Null })
+        let is_system = night.host.starts_with(SYSTEM) && night.number(NUMBER_TAG) > 0;
+        let system = if is_system { serde_json::from_str(&file("ledger.json")?.concat())? } else { Value::Null };
+        Ok(Self { items, catalog: Value::Null, system })
     }
 
     fn of_catalog(catalog: Value) -> Self {
@@ -118,7 +123,7 @@ impl Contents {
         let paths = outermost(each(&catalog, "places").map(|it| text(it, "/path")));
         items.extend(paths.into_iter().map(|it| Item::new(ItemKind::Path, it, it)));
         items.sort_by_key(|it| it.kind);
-        Self { items, catalog }
+        Self { items, catalog, system: Value::Null }
     }
 
     /// Returns the items that a name can mean, each with the path. A stack wins over its database of the same name.
@@ -151,6 +156,14 @@ impl Contents {
             each(record, "groups").len() == 0 || each(record, "groups").any(|it| stacks.iter().any(|own| it == own))
         };
         records.filter(|(_, it)| it["suspect"].is_string() && is_its(it)).map(|it| it.0).collect()
+    }
+
+    /// Returns the services of a whole host that are named like the folder with their data.
+    pub(super) fn services_of(&self, path: &str) -> Vec<&String> {
+        let rest = ["/var/lib/private/", "/var/lib/", "/opt/", "/srv/"].iter().find_map(|it| path.strip_prefix(it));
+        let units = self.system["profile"]["units"].as_object().into_iter().flatten().map(|it| it.0);
+        let folder = rest.and_then(|it| it.split(['/', '-']).next());
+        units.filter(|it| it.ends_with(".service") && it.split(['.', '-', '@']).next() == folder).collect()
     }
 
     pub(crate) fn stack_names(&self) -> String {

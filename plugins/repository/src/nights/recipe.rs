@@ -1,8 +1,9 @@
 //! The steps that bring an item back. The program runs them as a runbook.
 
 use runbook_backup_core::browse::{BESIDE, Query, Recipe};
-use runbook_backup_core::paths::{file_name, is_in, join, outermost};
+use runbook_backup_core::paths::{file_name, is_in, join, outermost, rebase};
 use runbook_backup_core::time;
+use runbook_backup_core::words::list;
 use runbook_sdk::prelude::*;
 
 use super::Found;
@@ -89,8 +90,30 @@ impl Found<'_> {
                     _ => ("databases", &item.name, format!("{}_{}", item.name, stamp.replace('-', ""))),
                 };
                 (with[key], with["into"]) = (json!([name]), if is_beside { json!({ name: other }) } else { json!({}) });
+                ensure!(is_beside || path != "/etc", "/etc only comes back in parts, or with `--beside`");
+                // Dumps have taken the place of these files.
+                let dumped =
+                    contents.items.iter().filter_map(|it| Some((&it.name, it.name.strip_prefix("sqlite://")?)));
+                let dumped = Vec::from_iter(dumped.filter(|it| kind == ItemKind::Path && is_in(it.1, path)));
+                if !dumped.is_empty() {
+                    with["databases"] = dumped.iter().map(|it| json!(it.0)).collect();
+                }
+                for (address, file) in dumped.into_iter().filter(|_| is_beside) {
+                    with["into"][address] = json!(format!("sqlite://{}", rebase(file, path, &other)));
+                }
+                let is_system = !contents.system["profile"].is_null();
+                if is_system && !is_beside {
+                    let skipped = each(&contents.system["profile"]["layout"], "skipped").filter_map(Value::as_str);
+                    let inner = list(skipped.filter(|it| is_in(it, path)));
+                    ensure!(
+                        inner.is_empty(),
+                        "this backup of {path} lacks {inner}: name a part of it, or add `--beside`"
+                    );
+                    with["stop_services"] = json!(contents.services_of(name.trim_start_matches("sqlite://")));
+                }
                 let mut restore = step("restore", "backup/restore", with);
-                restore["inherits"] = if is_beside { json!([]) } else { json!(["stop_containers", "stop_services"]) };
+                restore["inherits"] =
+                    if is_beside || is_system { json!([]) } else { json!(["stop_containers", "stop_services"]) };
                 recipe.steps.push(restore);
             }
         }

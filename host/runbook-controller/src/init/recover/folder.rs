@@ -49,7 +49,7 @@ impl RepositoryReader {
         let mut machine = table([("transport", "local".into())]);
         if let Some(via) = via {
             machine = parse_login(via).map_err(|why| ControllerError::usage(format!("--via: {why}")))?;
-            pin_host_key("reader", &mut machine, frontend).await?;
+            pin_host_key("reader", &mut machine, &[], frontend).await?;
         }
         let declared = ask_for_details("main", address, true, frontend)?;
         let (mut inputs, mut login) =
@@ -180,6 +180,11 @@ impl RepositoryReader {
                 .entry(name)
                 .or_insert(table([("address", name.as_str().into()), ("labels", vec!["docker"].into())]).into());
         }
+        let whole = state.backups.keys().filter_map(|it| it.strip_prefix(crate::status::SYSTEM));
+        let whole = Vec::from_iter(whole.filter(|it| runbook_language::plan::is_id(it)));
+        for name in &whole {
+            hosts.entry(*name).or_insert(table([("address", (*name).into())]).into());
+        }
         for (name, it) in stored["repositories"].as_object().into_iter().flatten().filter(|(name, _)| is_plain(name)) {
             // Other kinds, such as rclone, can name a command.
             let is_known = |it: &&str| {
@@ -207,6 +212,7 @@ impl RepositoryReader {
 
         write_files(Path::new("unverified"), &home.files)?;
         files::write_new(INVENTORY_FILE, &table([("hosts", hosts.into())]).to_string())?;
+        whole.iter().try_for_each(|name| hosts_file::add_label(name, crate::init::system::LABEL))?;
         repositories.iter().try_for_each(|(name, keys)| hosts_file::set_repository(name, keys))?;
         for (_, it) in home
             .machines

@@ -48,7 +48,12 @@ fn host(name: &str, keys: &Table) -> (String, Host) {
 }
 
 /// Shows the host key of a machine, and pins it if the user knows it. No login is tried before that.
-pub(super) async fn pin_host_key(name: &str, keys: &mut Table, frontend: &Frontend) -> Result<(), ControllerError> {
+pub(super) async fn pin_host_key(
+    name: &str,
+    keys: &mut Table,
+    known: &[String],
+    frontend: &Frontend,
+) -> Result<(), ControllerError> {
     keys.retain(|key, _| !["host_key", "known_hosts", "addresses"].contains(&key));
     let hosts = hosts_file::hosts().into_iter().map(|it| host(&it, &hosts_file::host(&it)));
     let inventory = Inventory {
@@ -61,7 +66,7 @@ pub(super) async fn pin_host_key(name: &str, keys: &mut Table, frontend: &Fronte
         "{} shows the host key\n  {shown}\nIts console shows its own with: ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub\nAre they the same?",
         login_of(keys)
     );
-    if !frontend.agrees(&question, false)? {
+    if !known.contains(&shown) && !frontend.agrees(&question, false)? {
         return Err(ControllerError::cancelled(format!("stopped: {name} isn't trusted")));
     }
     keys.insert("host_key".to_owned(), shown.into());

@@ -1,0 +1,134 @@
+# Finds what makes a host different from a fresh installation. The lines have the form of machine.sh.
+# shellcheck disable=SC2016,SC2154 # dpkg-query expands its formats, and the libraries share their variables.
+
+export LC_ALL=C
+
+look_installation() {
+  # shellcheck disable=SC1091 # It's the host's.
+  (. /etc/os-release; tell release "$ID" "${VERSION_ID:-}" "${VERSION_CODENAME:-}" "$(dpkg --print-architecture || uname -m)")
+  tell machine "$(cksum < /etc/machine-id || :)"
+  awk -F : '{ print "user\t" $1 "\t" $3 "\t" $4 "\t" $6 }' /etc/passwd
+  awk -F : '{ print "group\t" $1 "\t" $3 }' /etc/group
+  ip -o addr show scope global | awk '$2 !~ /^(docker|br-|veth)/ { print "address\t" $2 " " $4 }'
+  command -v apt-get > /dev/null && [ -d /run/systemd/system ] || return 0
+  dpkg-query -Wf 'package\t${db:Status-Abbrev}\t${Package}\t${Architecture}\t${Version}\t${Section}\t${Priority}\n'
+  awk -v RS= '/Auto-Installed: 1/ { print "automatic\t" $2 }' /var/lib/apt/extended_states || :
+  for link in /etc/systemd/system/*.wants/*; do [ ! -e "$link" ] || printf 'enabled\t%s\n' "${link##*/}"; done
+}
+
+# Prints the kind and the path of each entry of some folders, except for mounts that may hang: MOUNTS FOLDER...
+look_entries_of() {
+  shares=$1
+  shift
+  for folder; do
+    case $shares in *"<$folder>"*) continue ;; esac
+    [ ! -L "$folder" ] || continue
+    for path in "${folder%/}"/* "${folder%/}"/.[!.]*; do
+      case $shares in *"<$path>"*) continue ;; esac
+      case $path in *[[:cntrl:]]*) tell odd "$folder"; continue ;; esac
+      if [ -L "$path" ]; then kind='link'; elif [ -f "$path" ]; then kind='file'; elif [ ! -d "$path" ]; then continue
+      elif set -- "$path"/* "$path"/.[!.]*; [ $# = 2 ] && ! exists "$1" && ! exists "$2"; then kind=empty
+      else kind=folder; fi
+      printf 'entry\t%s\t%s\n' "$path" "$kind"
+      case $shares:$folder in *"<$path/"* | *:/) set -- "$path/snapshots" ;;
+        *) set -- "$path/snapshots" "$path"/*/snapshots "$path"/*/*/snapshots ;;
+      esac
+      for it; do [ ! -d "$it" ] || [ ! -d "${it%/*}/keys" ] || [ ! -f "${it%/*}/config" ] || tell repository "${it%/*}"; done
+    done
+  done
+}
+
+# Prints the outermost paths in /usr that no package has brought, and the files that are newer than the installation of
+# their package. It leaves out what packages generate: PATTERN...
+look_unpackaged() {
+  [ -d /var/lib/dpkg/info ] || return 0
+  {
+    find /var/lib/dpkg/info /var/lib/dpkg/diversions \( -name '*.list' -o -name diversions \) -printf 'list %Ts %p\n'
+    TZ=UTC0 find_in /usr "$@" -- -xdev ! -lname '/etc/alternatives/*' -printf '%y %Ts %p\n'
+  } | awk '
+    $1 == "list" {
+      while ((getline path < $3) > 0) {
+        if (path ~ /^\/(s?bin|lib)/) path = "/usr" path
+        installed[path] = $3 ~ /diversions$/ ? 1e12 : $2 + 0
+      }
+      close($3); next
+    }
+    { path = substr($0, length($2) + 4) }
+    path in installed { if ($1 == "f" && $2 > installed[path]) print "edited\t" path; next }
+    last == "" || index(path, last "/") != 1 { print "unpackaged\t" (last = path) }'
+}
+
+# Prints the native database servers: engine, version, name, port and folder. Their databases follow.
+look_native_servers() {
+  container=$no_container
+  pg_lsclusters --no-header 2> /dev/null | while read -r version name port _ _ folder _; do
+    tell server postgres "$version" "$name" "$port" "$folder"
+    RUNBOOK_DB_PORT=$port && export RUNBOOK_DB_PORT
+    postgres_facts | awk -v port="$port" '{ print $0 "\t" port }'
+  done
+  if command -v mysqld > /dev/null || command -v mariadbd > /dev/null; then
+    mysql_facts > "$scratch" || :
+    tell server mysql '' '' '' "$(awk -F '\t' '$1 == "datadir" { print $2 }' "$scratch")"
+    awk -F '\t' '$1 == "database" { print $1 "\t" $3 } $1 == "datadir" { print "files\t" $2 }' "$scratch"
+  fi
+}
+
+# Prints the programs of services that are outside of packages, the devices that they use, and their SQLite databases.
+# The arguments are further such databases.
+look_open_files() {
+  printf '%s\n' "$@" > "$scratch"
+  find /proc/[0-9]*/fd /proc/[0-9]*/exe -maxdepth 1 \( -lname '*.db' -o -lname '*.db3' -o -lname '*.sqlite*' \
+    -o -lname '*-wal' -o -lname '/dev/*' ! -lname /dev/null ! -lname '/dev/*random' ! -lname '/dev/pts/*' \
+    ! -lname '/dev/shm/*' ! -lname /dev/zero -o -name exe \( ! -lname '/usr/*' -o -lname '/usr/local/*' \) \) \
+    -printf '%p %l\n' 2> /dev/null | while read -r link path; do
+    [ -n "$path" ] || continue
+    process=${link#/proc/}
+    unit=$(grep -o '[^/]*\.service$' "/proc/${process%%/*}/cgroup" | tail -n 1)
+    case $unit:$link:$path in
+      :*) ;;
+      */exe:*) tell program "$unit" "$path" ;;
+      *:/dev/*) tell device "$unit" "$path" ;;
+      *) printf '%s\n' "${path%-wal}" >> "$scratch" ;;
+    esac
+  done
+  sort -u "$scratch" | while IFS= read -r file; do
+    [ -f "$file" ] && look_is_sqlite "$file" || continue
+    sqlite_open "$file"
+    if sqlite3 -readonly -cmd '.timeout 3000' "$source" 'select 1 from sqlite_master' > /dev/null
+    then tell sqlite "$file"; else tell locked "$file"; fi
+  done
+}
+
+look_missing() { for path; do exists "$path" || tell missing "$path"; done; }
+
+look_docker_folder() {
+  [ -z "$(docker ps -aq; docker volume ls -q)" ] && kind=idle_docker || kind=docker_root
+  docker info -f "$kind	{{.DockerRootDir}}" | grep / || :
+}
+
+look_last_night() { [ ! -e "$own/last-night" ] || cat "$own/last-night"; }
+
+# Has `save_backup` add the lists that a restore needs, and keep its ledger on the host.
+save_system_too() { before_backup=describe_settings after_backup=keep_ledger; }
+
+keep_ledger() { { echo "$snapshot"; cat "$own/data/ledger.json"; } > "$own/last-night"; }
+
+describe_settings() (
+  cd "$own/data" || exit
+  # These two keep their data in memory for up to an hour.
+  systemctl kill --signal=USR1 mosquitto.service 2> /dev/null || :
+  ! systemctl is-active --quiet redis-server.service || timeout 600 redis-cli save | grep -qx OK ||
+    echo "warning: Redis doesn't write its file for us, so the backup has the last one that it wrote by itself"
+  [ -d /var/lib/dpkg/info ] || exit 0
+  { dpkg-query -Wf '${Conffiles}\n' | awk '$2 ~ /^[0-9a-f]+$/ { print $2 "  " $1 }'; cat /var/lib/ucf/hashfile || :; } |
+    md5sum -c > "$scratch.sums" 2> /dev/null || grep -q OK "$scratch.sums"
+  sed -n 's/: OK$//p' "$scratch.sums" > unchanged
+  sed -n 's/: FAILED open or read$//p' "$scratch.sums" > removed
+  grep -lx manual /var/lib/dpkg/alternatives/* | while IFS= read -r file; do
+    echo "${file##*/} manual $(readlink "/etc/alternatives/${file##*/}")"
+  done > alternatives
+  find /var/log /var/cache -maxdepth 2 -name journal -prune -o -name restic -prune -o -type d -printf '%m %u %g %p\n' > folders
+  pg_lsclusters --no-header 2> /dev/null | while read -r _ _ port _ _ folder _; do
+    [ ! -e "$folder/postgresql.auto.conf" ] || cp "$folder/postgresql.auto.conf" "auto-$port.conf"
+  done
+)
