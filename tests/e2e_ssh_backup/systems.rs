@@ -32,6 +32,11 @@ fn no_mishap_loses_data_or_the_login() {
 }
 
 #[test]
+fn a_database_on_a_surviving_disk_keeps_its_newer_rows() {
+    play("surviving_disk");
+}
+
+#[test]
 fn random_hosts_come_back() {
     // Every third seed needs a second release, which an ordinary run doesn't install.
     let own = 3 * (seed() as u64 % 7);

@@ -77,6 +77,8 @@ install_machine() {
 boot() {
   local dir=$LAB/$1 disk options=()
   for disk in "$dir"/disks/*; do [ ! -e "$disk" ] || options+=("--bind=$disk:/mnt/${disk##*/}"); done
+  # Its jobs get the plugins that are compiled already.
+  [ ! -d "${XDG_CACHE_HOME:-}" ] || options+=("--bind=$XDG_CACHE_HOME:/var/lib/runbook-jobs/home/.cache")
   # shellcheck disable=SC2016 # The inner shell expands them.
   detach "$1" nsenter "$(network)" unshare --mount sh -euc '
     mount -t overlay overlay -o "lowerdir=$(cat "$1/lower"),upperdir=$1/up,workdir=$1/work" "$1/root"

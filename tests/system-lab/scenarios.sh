@@ -19,7 +19,7 @@ expect() {
 person() {
   local own=()
   while [ "$1" != -- ]; do own+=("$1"); shift; done
-  laptop python3 "$TESTS/src/person.py" "${own[@]}" '[y/n] ' y '] ' '' -- "$RUNBOOK" "${@:2}"
+  laptop TERM=dumb python3 "$TESTS/src/person.py" "${own[@]}" '[y/n] ' y '] ' '' -- "$RUNBOOK" "${@:2}"
 }
 
 # check HOST NUMBER SERVICE...
@@ -31,6 +31,9 @@ check() {
 # build_home SUITE SERVICE...: `nas` has those, and `vault` is for the repository.
 build_home() {
   install_machine vault 2 trixie curl postgresql-client mosquitto-clients smbclient bind9-dnsutils restic
+  if [ -d "${EMPTY_REPOSITORY:-}" ]; then
+    tar -C "$EMPTY_REPOSITORY" -c . | on vault 'cd ~ann; mkdir restic; tar -C restic -x; chown -R ann restic'
+  fi
   mkdir -p "$LAB/nas/disks/data"
   install_machine nas 3 "$1" restic sqlite3
   on nas "apt-get update; apt-get install -y --no-install-recommends $(packages_of "${@:2}" | xargs)" > /dev/null 2>&1
@@ -44,9 +47,6 @@ save_by_hand() {
   printf '[hosts.%s]\naddress = "198.19.0.%s"\nuser = "ann"\nbecome = "sudo"\nlabels = ["%s"]\n' \
     nas 3 system vault 2 no-backup > "$LAB/book/hosts.toml"
   printf '[answers]\nrepository = "sftp:ann@198.19.0.2:restic"\n' >> "$LAB/book/hosts.toml"
-  if [ -d "${EMPTY_REPOSITORY:-}" ]; then
-    tar -C "$EMPTY_REPOSITORY" -c . | on vault 'cd ~ann; mkdir restic; tar -C restic -x; chown -R ann restic'
-  fi
   for name in save prove restore; do expect 0 wrote rb new --from "system-$name"; done
   expect 0 '' rb init --access
   expect 0 '' rb backup --include nas:/mnt/data
@@ -65,7 +65,6 @@ restore() { rb exec system-restore.toml --yes --abandon "$@"; }
 life() {
   local all=(nginx postgresql mosquitto samba dnsmasq program cron stack locked)
   build_home "$1" "${all[@]}"
-  on vault 'mkdir -m 700 /var/lib/runbook-jobs; mkdir -p /var/lib/runbook-jobs/home/.cache'
   expect 0 'saved, proven and scheduled' person '[nas vault]: ' '' '[later] ' save 'here, none? [nas] ' vault -- init
   ! grep 'only the data of' "$LAB/out" || die 'the test restore has left something out'
   expect 0 'smbd is saved' rb status
@@ -79,7 +78,6 @@ life() {
   restart new
   check new 4 "${all[@]}"
   [[ $key = *"$(lan ssh-keyscan -t ed25519 198.19.0.4 | cut -d ' ' -f 3) "* ]] || die 'the host key is another'
-  tar -C "$XDG_CACHE_HOME" -c runbook/components | on vault 'tar -C /var/lib/runbook-jobs/home/.cache -x' || :
   expect 0 '' on vault 'systemctl start runbook-exec-system-save || ! journalctl -u runbook-exec-system-save'
   expect 0 'All is well.' rb status --refresh
 }
@@ -107,15 +105,30 @@ random_host() {
   expect 0 '' rb backup
 }
 
+# The system's disk dies hours after the night, and the data disk has newer rows.
+surviving_disk() {
+  build_home trixie mariadb
+  save_by_hand
+  on nas 'mariadb -e "insert into shop.goods values (42)"'
+  off nas
+  mkdir -p "$LAB/new/disks"
+  ln -s "$LAB/nas/disks/data" "$LAB/new/disks"
+  move_to new 4
+  on new 'for id in 100 101 102 103; do useradd -r -u $id other$id || :; done'
+  expect 0 succeeded restore
+  check new 4 mariadb
+  on new 'mariadb -e "select * from shop.goods" | grep -x 42'
+}
+
 # Each check of a night, a test restore and a recovery fails once.
 mishaps() {
   build_home trixie nginx program cron locked
-  on nas 'mkdir /srv/letters; seq 9999 | split - /srv/letters/; date > /mnt/data/old'
+  on nas 'mkdir /srv/mail; seq 9999 | split - /srv/mail/; date > /mnt/data/old'
   save_by_hand
   expect 1 'saved installation itself' restore
   mkdir "$LAB/nas/disks/films"
   restart nas
-  on nas 'systemctl disable meter; date > /mnt/films/a'
+  on nas 'systemctl disable meter; date > /mnt/films/a; mv /srv/mail /srv/letters'
   expect 0 '' rb backup
   expect 10 '/mnt/films on nas is unprotected' rb status
   expect 10 "meter.service wouldn't survive a reboot" rb status --waive nas:/mnt/films

@@ -11,7 +11,7 @@ packages_of() {
       samba) echo samba acl ;;
       program) echo busybox-static sqlite3 ;;
       stack) echo docker.io docker-compose busybox-static ;;
-      held) echo hello logrotate ;;
+      held) echo hello logrotate libcap2-bin ;;
       locked) echo nftables ;;
       *) echo "$service" ;;
     esac
@@ -49,12 +49,17 @@ SQL
 check_postgresql() { answers vault "psql postgres://wiki:hush-wiki@$ADDRESS/wiki -c 'select text from pages where id = 500'"; }
 
 add_mariadb() {
+  systemctl stop mariadb
+  cp -a /var/lib/mysql /mnt/data
+  echo '/mnt/data/mysql /var/lib/mysql none bind' >> /etc/fstab
+  mount /var/lib/mysql
+  systemctl start mariadb
   mariadb -e "create database shop; create table shop.goods as select '$MARK' as text; grant all on shop.* to shop identified by 'hush-shop'"
 }
 check_mariadb() { answers "$HOST" 'mariadb -h 127.0.0.1 -u shop -phush-shop -e "select * from shop.goods"'; }
 
-add_redis() { redis-cli set mark "$MARK"; }
-check_redis() { answers "$HOST" 'redis-cli get mark'; }
+add_redis() { printf '%s\n' "set mark $MARK" 'config set requirepass "hush- a"' 'config rewrite' | redis-cli; }
+check_redis() { answers "$HOST" 'redis-cli -a "hush- a" get mark'; }
 
 add_mosquitto() {
   mosquitto_passwd -c -b /etc/mosquitto/users lamp hush-lamp
@@ -114,10 +119,23 @@ add_stack() {
 }
 check_stack() { answers vault "curl -sS $ADDRESS:8080"; answers "$HOST" 'cat /srv/stacks/notes'; }
 
-add_held() { apt-mark hold hello; sleep 1; echo "# $MARK" >> /lib/systemd/system/logrotate.service; rm /etc/cron.daily/logrotate; systemctl disable --now logrotate.timer; }
+add_held() {
+  apt-mark hold hello
+  rm /etc/cron.daily/logrotate
+  systemctl disable --now logrotate.timer apt-daily.timer
+  chmod -x /etc/cron.daily/dpkg
+  setcap cap_net_bind_service+ep /usr/bin/hello
+  dpkg-divert --local --rename --add /usr/bin/tload
+  install -o ann /dev/null /var/log/own.log
+  mkdir /.own
+  sleep 1
+  echo "# $MARK" | tee -a /lib/systemd/system/logrotate.service /usr/bin/tload /usr/src/own /.own/file
+}
 check_held() {
   answers "$HOST" 'cat {/,/var/lib/runbook-backup/*/*/saved/}usr/lib/systemd/system/logrotate.service'
-  on "$HOST" 'apt-mark showhold | grep hello; hello; [ ! -e /etc/cron.daily/logrotate ]; ! systemctl is-enabled logrotate.timer'
+  on "$HOST" 'apt-mark showhold | grep hello; hello; [ ! -e /etc/cron.daily/logrotate ]; ! systemctl is-enabled logrotate.timer apt-daily.timer'
+  on "$HOST" '[ ! -x /etc/cron.daily/dpkg ]; getcap /usr/bin/hello | grep bind; runuser -u ann -- test -w /var/log/own.log'
+  for file in /usr/bin/tload /usr/src/own /.own/file; do answers "$HOST" "cat $file"; done
 }
 
 add_locked() {

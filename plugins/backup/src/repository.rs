@@ -270,7 +270,8 @@ impl<'a> Backups<'a> {
             let gone = format!("{its} {why}, and its last good copy is gone. `accept` takes the suspect one");
             item.snapshot = all.find(good).context(gone)?.clone();
             warn!(
-                "on that night, {its} {why}. The copy of {} is taken, unless `accept` names it. What was added since then is only in the suspect copy",
+                "on that night, {its} {}. The copy of {} is taken, unless `accept` names it. What was added since then is only in the suspect copy",
+                why.trim_end_matches(": is its disk mounted?"),
                 item.snapshot.minute()
             );
             if let Some(old) = self.items(&item.snapshot)?.into_iter().find(|it| it.name == item.name) {

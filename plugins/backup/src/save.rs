@@ -37,7 +37,7 @@ pub(crate) struct Saved {
     /// When it was made.
     time: String,
     /// Total size in bytes.
-    pub(crate) size: u64,
+    size: u64,
     /// Bytes that were new to the repository.
     pub(crate) added: u64,
     /// What's in the snapshot.

@@ -175,7 +175,11 @@ impl RecoveryState {
             }
         }
         self.save()?;
-        for scheme in Scheme::of_inventory()?.into_iter().filter(|it| !Path::new(&it.restore()).exists()) {
+        let lacks_recovery = |it: &Scheme| {
+            let is_whole = *it == Scheme::Hosts && it.hosts().iter().any(|host| system::has(host));
+            !Path::new(&it.restore()).exists() || is_whole && !Path::new(system::RESTORE).exists()
+        };
+        for scheme in Scheme::of_inventory()?.into_iter().filter(lacks_recovery) {
             scheme.write(frontend, &|_| {}).await?;
         }
         Ok(())
@@ -252,6 +256,7 @@ impl RecoveryState {
         let mut keys = hosts_file::host(name);
         let pinned = keys.get("host_key").and_then(Value::as_str).map(str::to_owned);
         let known = Vec::from_iter(pinned.into_iter().chain(self.old_keys.get(name).cloned()));
+        frontend.hint(&format!("{name} has the host key of the lost machine again"));
         pin_host_key(name, &mut keys, &known, frontend).await?;
         hosts_file::declare("hosts", name, &keys)
     }

@@ -192,7 +192,7 @@ put_settings() {
 # After `choose_settings`, names them: ADDRESSES
 show_settings() {
   echo "warning: the saved host had the addresses $1. Its settings of the boot, the disks and the network aren't" \
-    "copied. See $saved/etc: $(find "$work/settings/etc" -type f ! -empty -printf '%P\n' | sort | head -n 20 | xargs -d '\n')"
+    "copied. See $saved/etc: $(find "$work/settings/etc" \( -type f ! -empty -o -lname /dev/null \) ! -name 'runbook-*' -printf '%P\n' | sort | head -n 20 | xargs -d '\n')"
 }
 
 # Removes the defaults that the saved host didn't have, except for those that match a pattern: PATTERN...
@@ -201,24 +201,45 @@ remove_defaults() {
     cat - "$saved$own/data/removed" | while IFS= read -r path; do
     # shellcheck disable=SC2254 # They are patterns.
     for pattern; do case $path in $pattern | $pattern/*) continue 2 ;; esac; done
-    exists "$saved$path" || move_aside "$path" /.runbook-replaced
+    ! exists "$saved$path" && exists "$path" || continue
+    move_aside "$path" /.runbook-replaced
+    case $path in *.wants/*) systemctl stop "${path##*/}" || : ;; esac
   done
 }
 
 # Adds what this machine lacks to /usr and /etc/hosts, and brings the settings in force: EDITED_FILE...
 apply_settings() {
+  while read -r path other; do
+    case $path in /usr/*) dpkg-divert --quiet --local --rename --divert "$other" --add "$path" ;; esac
+  done < "$saved$own/data/diversions"
   for file; do [ ! -e "$file" ] || cp -a --remove-destination "$saved$file" "$file"; done
   [ ! -d "$saved/usr" ] || tar -C "$saved" --numeric-owner --xattrs -cf - usr | tar -C / --xattrs --xattrs-include='*' --skip-old-files -xf -
   awk 'NR == FNR { for (i = 2; i <= NF; i++) known[$i]; next } /^[0-9a-f]/ && !($2 in known)' /etc/hosts "$saved/etc/hosts" > "$scratch" || :
   cat "$scratch" >> /etc/hosts
-  while read -r mode user group folder; do
-    exists "$folder" || install -d -m "$mode" -o "$user" -g "$group" "$folder"
+  for job in /var/spool/cron/atjobs/*; do
+    [ ! -f "$job" ] || sed -i "2s/^# atrun uid=[0-9]*/# atrun uid=$(stat -c %u "$job")/" "$job"
+  done
+  while read -r type mode user group path; do
+    if [ "$type" = d ]; then type=-d; else type=/dev/null; fi
+    exists "$path" || install -m "$mode" -o "$user" -g "$group" "$type" "$path"
   done < "$saved$own/data/folders"
   update-alternatives --set-selections < "$saved$own/data/alternatives" > /dev/null
   systemctl daemon-reload
   for command in ldconfig locale-gen update-ca-certificates 'systemd-tmpfiles --create' /lib/systemd/systemd-sysctl; do
     ! command -v "${command% *}" > /dev/null || $command > /dev/null 2>&1 || echo "warning: \`$command\` has failed"
   done
+}
+
+# Gives the files of packages the permissions that they had: FOLDER...
+apply_modes() {
+  list_modes "$@" | awk '{ path = substr($0, index($0, "/")) } NR == FNR { now[path] = $0; next } path in now && now[path] != $0' \
+    - "$saved$own/data/modes" | while read -r mode owner path; do chown "$owner" "$path"; chmod "$mode" "$path"; done
+  while read -r user group mode path; do
+    [ ! -e "$path" ] || dpkg-statoverride --list "$path" > /dev/null || dpkg-statoverride --update --add "$user" "$group" "$mode" "$path"
+  done < "$saved$own/data/overrides"
+  while read -r path rights; do
+    setcap "$rights" "$path" || echo "warning: $path had the capabilities $rights"
+  done < "$saved$own/data/capabilities"
 }
 
 # add_mount FIELD PLACE: copies the line of the saved /etc/fstab, so that it can't stop a boot, and mounts it.

@@ -59,7 +59,7 @@ create_cluster() {
     note_reached "$work" "$work/creating-$4"
     for path in "$settings" "$5"; do move_aside "$path" /.runbook-replaced; done
     pg_createcluster "$2" "$3" --port "$4" --datadir "$5" --locale C.UTF-8 >&2
-    [ ! -e "$saved$own/data/auto-$4.conf" ] || cat "$saved$own/data/auto-$4.conf" > "$5/postgresql.auto.conf"
+    [ ! -e "$saved$own/data/config-$4.tar" ] || tar -C "$5" -xf "$saved$own/data/config-$4.tar"
     sync -f "$5"
     rm "$work/creating-$4"
   fi
@@ -69,7 +69,9 @@ create_cluster() {
 }
 
 create_mysql() {
-  [ -d "$1/mysql" ] || mariadb-install-db --user=mysql >&2 || mysqld --initialize-insecure --user=mysql
+  [ ! -d "$1/mysql" ] || return 0
+  install -d -o mysql -g mysql "$1/"
+  mariadb-install-db --user=mysql >&2 || mysqld --initialize-insecure --user=mysql
 }
 
 start_server() {
@@ -82,6 +84,7 @@ load_dump() {
   use_database "$1"
   key=$(unique_name "$1") time=$(stat -c %Y "$work/began") folder=$saved$2
   keep_dump
+  [ -z "$old" ] || echo "warning: $1 had data, which are now only in $old"
   if [ "$engine" = postgres ]; then postgres_load_roles all; else mysql_load_users missing; fi
   "load_$engine" "$container" "$folder" "$database"
   [ "$engine" = postgres ] || mysql_load_users all
@@ -155,4 +158,5 @@ take_host_keys() {
   cp -a "$@" /etc/ssh
   sync -f /etc/ssh
   systemctl try-reload-or-restart ssh.service
+  echo "warning: this machine has the saved SSH host keys now. If you have recorded its own, remove that with ssh-keygen -R"
 }

@@ -1,5 +1,5 @@
 # Finds what makes a host different from a fresh installation. The lines have the form of machine.sh.
-# shellcheck disable=SC2016,SC2154 # dpkg-query expands its formats, and the libraries share their variables.
+# shellcheck disable=SC2016,SC2034,SC2154 # dpkg-query expands its formats, and the libraries share their variables.
 
 export LC_ALL=C
 
@@ -30,6 +30,7 @@ look_entries_of() {
       elif set -- "$path"/* "$path"/.[!.]*; [ $# = 2 ] && ! exists "$1" && ! exists "$2"; then kind=empty
       else kind=folder; fi
       printf 'entry\t%s\t%s\n' "$path" "$kind"
+      [ "$kind" != link ] || tell link "$path" "$(readlink "$path")"
       case $shares:$folder in *"<$path/"* | *:/) set -- "$path/snapshots" ;;
         *) set -- "$path/snapshots" "$path"/*/snapshots "$path"/*/*/snapshots ;;
       esac
@@ -56,6 +57,7 @@ look_unpackaged() {
     { path = substr($0, length($2) + 4) }
     path in installed { if ($1 == "f" && $2 > installed[path]) print "edited\t" path; next }
     last == "" || index(path, last "/") != 1 { print "unpackaged\t" (last = path) }'
+  local_diversions | while read -r path _; do case $path in /usr/*) ! exists "$path" || tell edited "$path" ;; esac; done
 }
 
 # Prints the native database servers: engine, version, name, port and folder. Their databases follow.
@@ -64,14 +66,26 @@ look_native_servers() {
   pg_lsclusters --no-header 2> /dev/null | while read -r version name port _ _ folder _; do
     tell server postgres "$version" "$name" "$port" "$folder"
     RUNBOOK_DB_PORT=$port && export RUNBOOK_DB_PORT
-    postgres_facts | awk -v port="$port" '{ print $0 "\t" port }'
+    { postgres_facts && ask_postgres template1 "select 'closed', datname from pg_database where not datallowconn and oid >= 16384"; } |
+      awk -v port="$port" '{ print $0 "\t" port }'
   done
+  ! command -v redis-cli > /dev/null || [ "$(ask_redis ping)" != PONG ] || tell redis
   if command -v mysqld > /dev/null || command -v mariadbd > /dev/null; then
     mysql_facts > "$scratch" || :
-    tell server mysql '' '' '' "$(awk -F '\t' '$1 == "datadir" { print $2 }' "$scratch")"
-    awk -F '\t' '$1 == "database" { print $1 "\t" $3 } $1 == "datadir" { print "files\t" $2 }' "$scratch"
+    folder=$(awk -F '\t' '$1 == "datadir" { print $2 }' "$scratch")
+    tell server mysql '' '' '' "$folder"
+    [ -n "$folder" ] || return 0
+    tell files "$(readlink -f "$folder")"
+    awk -F '\t' '$1 == "database" { print $1 "\t" $3 }' "$scratch"
+    echo "select distinct 'versioned', table_schema from information_schema.tables where table_type = 'SYSTEM VERSIONED'" | mysql_sql
   fi
 }
+
+ask_redis() (
+  password=$(sed -n 's/^requirepass //p' /etc/redis/redis.conf | tail -n 1 | xargs)
+  [ -z "$password" ] || export REDISCLI_AUTH="$password"
+  timeout 600 redis-cli "$@"
+)
 
 # Prints the programs of services that are outside of packages, the devices that they use, and their SQLite databases.
 # The arguments are further such databases.
@@ -113,22 +127,35 @@ save_system_too() { before_backup=describe_settings after_backup=keep_ledger; }
 
 keep_ledger() { { echo "$snapshot"; cat "$own/data/ledger.json"; } > "$own/last-night"; }
 
+list_modes() { find "$@" -xdev -type f -printf '%m %u:%g %p\n'; }
+
+local_diversions() { dpkg-divert --list | sed -n 's/^local diversion of \(.*\) to /\1 /p'; }
+
 describe_settings() (
   cd "$own/data" || exit
   # These two keep their data in memory for up to an hour.
   systemctl kill --signal=USR1 mosquitto.service 2> /dev/null || :
-  ! systemctl is-active --quiet redis-server.service || timeout 600 redis-cli save | grep -qx OK ||
-    echo "warning: Redis doesn't write its file for us, so the backup has the last one that it wrote by itself"
+  [ "$(ask_redis ping 2>&1)" != PONG ] || [ "$(ask_redis save)" = OK ] ||
+    echo "warning: Redis can't write its file now, so the backup has its last one"
   [ -d /var/lib/dpkg/info ] || exit 0
   { dpkg-query -Wf '${Conffiles}\n' | awk '$2 ~ /^[0-9a-f]+$/ { print $2 "  " $1 }'; cat /var/lib/ucf/hashfile || :; } |
     md5sum -c > "$scratch.sums" 2> /dev/null || grep -q OK "$scratch.sums"
   sed -n 's/: OK$//p' "$scratch.sums" > unchanged
   sed -n 's/: FAILED open or read$//p' "$scratch.sums" > removed
+  for link in /var/lib/systemd/deb-systemd-helper-enabled/*.wants/*; do
+    exists "/etc/systemd/system/${link#*-enabled/}" || printf '%s\n' "/etc/systemd/system/${link#*-enabled/}"
+  done >> removed
+  list_modes /etc /usr/bin /usr/sbin > modes
+  getcap -r /usr/bin /usr/sbin > capabilities 2> /dev/null || :
+  dpkg-statoverride --list > overrides || :
+  local_diversions > diversions
   grep -lx manual /var/lib/dpkg/alternatives/* | while IFS= read -r file; do
     echo "${file##*/} manual $(readlink "/etc/alternatives/${file##*/}")"
   done > alternatives
-  find /var/log /var/cache -maxdepth 2 -name journal -prune -o -name restic -prune -o -type d -printf '%m %u %g %p\n' > folders
+  find /var/log /var/cache -maxdepth 2 -name journal -prune -o -name restic -prune -o \
+    \( -type d -o -type f -name '*.log' ! -user root \) -printf '%y %m %u %g %p\n' > folders
   pg_lsclusters --no-header 2> /dev/null | while read -r _ _ port _ _ folder _; do
-    [ ! -e "$folder/postgresql.auto.conf" ] || cp "$folder/postgresql.auto.conf" "auto-$port.conf"
+    container=$no_container
+    [ ! -d "$folder" ] || postgres_list_config "$folder" | sed 's/^folder //' | tar -C "$folder" --no-recursion -T - -cf - > "config-$port.tar"
   done
 )

@@ -119,10 +119,17 @@ impl<'t> Transfer<'t> {
         self.saved.items.iter().filter(|it| it.kind == "path" && !goes_with_settings(&it.name) && !self.omits(&it.name))
     }
 
+    fn is_kept(&self, server: &Server) -> bool {
+        server.dumped.iter().chain([&server.folder]).any(|it| self.kept.iter().any(|disk| is_in(it, disk)))
+    }
+
     /// Returns the servers that are made anew from their dumps.
     pub(super) fn servers(&self) -> impl Iterator<Item = &'t Server> {
-        let is_kept = |it: &Server| self.kept.iter().any(|disk| is_in(&it.folder, disk));
-        self.saved.profile.servers.iter().filter(move |it| self.saved.dumps_of(it).next().is_some() && !is_kept(it))
+        self.saved
+            .profile
+            .servers
+            .iter()
+            .filter(move |it| self.saved.dumps_of(it).next().is_some() && !self.is_kept(it))
     }
 
     /// Returns the mount point of a path's disk, and the place where it waits.
@@ -135,7 +142,10 @@ impl<'t> Transfer<'t> {
     /// Fails if a disk is missing that the backup doesn't have, or if one lacks the room.
     pub(super) fn check_disks(&self, target: &Target<'_>) -> Result<()> {
         let (old, new) = (&self.saved.profile, &target.now.mounts);
-        self.kept.iter().for_each(|it| warn!("{it} is the saved host's own disk, so its data stay as they are"));
+        self.kept
+            .iter()
+            .filter(|it| !old.layout.leaves_out(it))
+            .for_each(|it| warn!("{it} is the saved host's own disk, so its data stay as they are"));
         let is_missing = |it: &&Mount| !it.is_of_the_system() && !new.iter().any(|own| own.point == it.point);
         for Mount { point, id, is_declared, kind, .. } in
             old.mounts.iter().filter(is_missing).filter(|it| !self.omits(&it.point))
@@ -264,6 +274,9 @@ impl<'t> Transfer<'t> {
 
         let job = self.disks.iter().fold(Job::default(), |job, disk| job.then("put_data").arg(&disk.point));
         let job = target.now.users.values().fold(job, |job, user| job.then("return_login").arg(&user.home));
+        // Links and bind mounts lead there.
+        let aliases = self.servers().flat_map(|it| it.dumped.iter().filter(|path| **path != it.folder));
+        let job = job.then("make_missing_folders").args(aliases);
         target.change("data", "put the folders in place", job).map(drop)
     }
 
@@ -289,33 +302,46 @@ impl<'t> Transfer<'t> {
 
     /// Starts each server, loads its dumps, and compares their rows with those of the night.
     pub(super) fn load_databases(&self, target: &Target<'_>) -> Result<()> {
-        for server in self.servers() {
+        for server in &self.saved.profile.servers {
+            let is_kept = self.is_kept(server);
             let (version, Server { name, port, .. }) = (target.version_of(server), server);
-            let start = match server.is_postgres() {
+            let (create, unit) = match server.is_postgres() {
                 true => {
                     let folder =
                         server.folder.replace(&format!("/{}/{name}", server.version), &format!("/{version}/{name}"));
                     let job = Job::of("create_cluster", [&server.version, &version, name, port, &folder]);
-                    job.then("start_server").arg(format!("postgresql@{version}-{name}.service"))
+                    (job, format!("postgresql@{version}-{name}.service"))
                 }
                 false => {
                     let is_mariadb = self.saved.profile.packages.keys().any(|it| it.starts_with("mariadb-server"));
                     let unit = if is_mariadb { "mariadb.service" } else { "mysql.service" };
-                    Job::of("create_mysql", [&server.folder]).then("start_server").arg(unit)
+                    (Job::of("create_mysql", [&server.folder]), unit.to_owned())
                 }
             };
             for item in self.saved.dumps_of(server).filter(|it| !target.choices.omits(&it.name)) {
-                let job = start.clone().then("load_dump").args([&item.name, &item.place]);
-                if !target.change(&item.name, &format!("load a database: {}", item.name), job)? {
-                    continue;
-                }
-                let count = Address::parse(&item.name).context("a database has no address")?.count_job();
-                let found = Measure { tables: read_tables(&target.site.lines(count)?)?, ..Measure::default() };
-                if let Some(Verdict::Suspect(why)) = item.expected.as_ref().map(|saved| loss::of_rows(saved, &found)) {
-                    fail!("the copy of {} {why}", item.name);
+                let start = Job::of("start_server", [&unit]);
+                let (job, verb, advice) = match is_kept {
+                    true => (start, "open", "the old disk has this database, and `replace` loads its dump instead"),
+                    false => (
+                        create.clone().and(start).then("load_dump").args([&item.name, &item.place]),
+                        "load",
+                        &*item.name,
+                    ),
+                };
+                if target.change(&item.name, &format!("{verb} a database: {}", item.name), job).context(advice)? {
+                    compare_rows(target, item).context(advice)?;
                 }
             }
         }
         Ok(())
+    }
+}
+
+fn compare_rows(target: &Target<'_>, item: &Item) -> Result<()> {
+    let count = Address::parse(&item.name).context("a database has no address")?.count_job();
+    let found = Measure { tables: read_tables(&target.site.lines(count)?)?, ..Measure::default() };
+    match item.expected.as_ref().map(|saved| loss::of_rows(saved, &found)) {
+        Some(Verdict::Suspect(why)) => fail!("{} {why}", item.name),
+        _ => Ok(()),
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use runbook_backup_core::coverage::{Covered, Protection};
 use runbook_backup_core::machine::{Facts, Mount, is_among, mount_of};
 use runbook_backup_core::measure::is_spare;
-use runbook_backup_core::paths::{file_name, is_below, is_in, is_usable, matches, parent};
+use runbook_backup_core::paths::{file_name, is_below, is_in, is_usable, join, matches, parent};
 use runbook_backup_core::words::size;
 use runbook_sdk::prelude::*;
 
@@ -19,11 +19,15 @@ pub(super) const PARENTS: [&str; 10] =
 pub(super) const INNER: [&str; 3] = ["/usr/local", "/usr/share/nginx/html", "/var/cache/bind"];
 
 /// Further paths that a restore needs, or shows.
-pub(super) const ATTACHED: [&str; 4] =
-    ["/usr/share/keyrings", "/var/lib/systemd/linger", "/boot/config.txt", "/boot/firmware/config.txt"];
+pub(super) const ATTACHED: [&str; 5] =
+    ["/usr/share/keyrings", "/var/lib/systemd/linger", "/boot/config.txt", "/boot/firmware/config.txt", CREDENTIALS];
+
+/// The key of `systemd-creds`, which only works with the id of its machine.
+const CREDENTIALS: &str = "/var/lib/systemd/credential.secret";
 
 /// The entries that each installation makes for itself.
-const OF_THE_SYSTEM: &str = "/bin /boot /dev /efi /lib /lib32 /lib64 /libx32 /proc /run /sbin /snap /sys /tmp /usr /.* \
+const OF_THE_SYSTEM: &str = "/bin /boot /dev /efi /lib /lib32 /lib64 /libx32 /proc /run /sbin /snap /sys /tmp /usr \
+    /.snapshots /.zfs /.cache /.dockerenv /.autorelabel \
     /*.usr-is-merged /vmlinuz* /initrd.img* /swap* /var/swap /var/cache /var/crash /var/lock /var/log /var/run /var/tmp \
     /var/.updated /var/spool/postfix /var/spool/cups /var/spool/mail /opt/containerd lost+found .runbook* \
     /var/lib/private/systemd";
@@ -143,6 +147,31 @@ impl Layout {
             Protection::Unprotected
                 .of(file_name(it), format!("{it} doesn't open, so its copy may be torn: see `stop_services`"))
         }));
+        lines.extend(self.other_gaps(facts));
+        lines
+    }
+
+    fn other_gaps(&self, facts: &Facts) -> Vec<Covered> {
+        let closed =
+            facts.rows("closed").map(|[it]| Protection::Unprotected.of(it, "the database allows no connections"));
+        let mut lines = Vec::from_iter(closed);
+        lines.extend(facts.all("versioned").map(|it| {
+            Protection::Unprotected.of(format!("{it}-history"), "a dump lacks the earlier rows of versioned tables")
+        }));
+        if self.attached.contains(CREDENTIALS) {
+            lines.push(
+                Protection::Unprotected.of("systemd-creds", "what it has encrypted only opens on this installation"),
+            );
+        }
+        for [link, target] in facts.rows("link").filter(|it| self.attached.contains(it[0])) {
+            let target = join(&parent(link), target);
+            if is_among("/tmp/* /var/tmp/* /var/cache/* /var/log/* /boot/*", &target)
+                && !self.saves(&target)
+                && !self.exclude.contains(&target)
+            {
+                lines.push(Protection::Unprotected.of(target, format!("{link} leads there")));
+            }
+        }
         lines
     }
 

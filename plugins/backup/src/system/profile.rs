@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_backup_core::ledger::Ledger;
 use runbook_backup_core::machine::{Facts, Mount, is_among, is_own_unit};
-use runbook_backup_core::paths::join;
+use runbook_backup_core::paths::{is_in, join, rebase};
 use runbook_sdk::prelude::*;
 
 use super::layout::Layout;
@@ -51,6 +51,8 @@ pub(super) struct Profile {
     /// Each is "INTERFACE ADDRESS/LENGTH".
     pub(super) addresses: Vec<String>,
     pub(super) layout: Layout,
+    /// The things that the host had, and that a restore doesn't bring back.
+    pub(super) gaps: Vec<String>,
 }
 
 #[derive(Default, Clone, PartialEq, Serialize, Deserialize)]
@@ -134,10 +136,25 @@ impl Server {
         let [engine, version, name, port, folder] = row.map(str::to_owned);
         let own = |kind| facts.rows(kind).filter(|[_, its]| *its == row[3]).map(|[it, _]| it);
         let folder = join("/var/lib/mysql", &folder);
-        let dumped = own("files").map(|it| join("/", it)).collect();
+        let dumped = own("files").flat_map(|it| all_paths_of(facts, &join("/", it))).collect();
         let server = Self { engine, version, name, port, folder, dumped, databases: Vec::new() };
-        Self { databases: own("database").map(|it| server.address() + it).collect(), ..server }
+        Self {
+            databases: own("database")
+                .filter(|name| !own("closed").any(|it| it == *name))
+                .map(|it| server.address() + it)
+                .collect(),
+            ..server
+        }
     }
+}
+
+/// Returns the paths under which bind mounts show a folder, with its own.
+fn all_paths_of(facts: &Facts, path: &str) -> BTreeSet<String> {
+    let own = facts.rows("mount").filter(|it| is_in(path, it[0])).max_by_key(|it| it[0].len());
+    let [point, _, device, root] = own.unwrap_or_default();
+    let on_disk = rebase(path, point, root);
+    let views = facts.rows::<4>("mount").filter(|it| it[2] == device && is_in(&on_disk, it[3]));
+    views.map(|it| rebase(&on_disk, it[3], it[0])).chain([path.to_owned()]).collect()
 }
 
 impl Profile {
@@ -185,6 +202,7 @@ impl Profile {
             mounts: mounts.into_iter().filter(|it| it.is_disk).collect(),
             addresses: facts.all("address").map(str::to_owned).collect(),
             layout: Layout::default(),
+            gaps: Vec::new(),
         }
     }
 }
@@ -223,7 +241,12 @@ fn units(facts: &Facts) -> BTreeMap<String, Unit> {
         let lasts = match get("UnitFileState") {
             "transient" => false,
             "enabled" | "enabled-runtime" => true,
-            "static" | "indirect" | "" => !ports.is_empty(),
+            "static" | "indirect" | "" => {
+                !ports.is_empty()
+                    || get("FragmentPath").starts_with("/etc/")
+                        && get("TriggeredBy").is_empty()
+                        && get("SubState") != "exited"
+            }
             _ => !ports.is_empty() || get("TriggeredBy").is_empty() && get("BusName").is_empty(),
         };
         let unit = Unit {

@@ -67,6 +67,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<RestoredSystem> {
     if !wanted.choices.without.is_empty() {
         warn!("it comes back without {}", list(&wanted.choices.without));
     }
+    if !saved.profile.gaps.is_empty() {
+        warn!("the backup doesn't bring these back: {}", list(&saved.profile.gaps));
+    }
     if has_ended && !wanted.replace {
         warn!("this machine was restored already, so its data stay as they are: `replace` restores them again");
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use runbook_backup_core::coverage::{self, Covered, Protection, SYSTEM};
 use runbook_backup_core::jobs::{Ended, Job, Site};
 use runbook_backup_core::ledger::{Answers, Item, Ledger, Record};
+use runbook_backup_core::loss::Verdict;
 use runbook_backup_core::machine::{Facts, is_among, stem};
 use runbook_backup_core::measure::{Origin, Source, find_pattern};
 use runbook_backup_core::paths::{Skip, exclusions, file_name, is_below, is_in, join, literal};
@@ -22,15 +23,17 @@ use crate::save::{self, Night, check};
 use crate::shell::{SAVE_SYSTEM, call};
 
 /// The paths in /usr that packages fill without listing them.
-const GENERATED: &str = "/usr/local /usr/src /usr/include /usr/lib/modules /usr/lib/firmware /usr/lib/locale \
-    /usr/share/doc /usr/share/man /usr/share/locale /usr/share/mime /usr/share/icons /usr/share/info /usr/share/keyrings \
-    */__pycache__ *.cache *.compiled *.pyc *.jsa */.uuid */hwdb.bin */policy-rc.d* /usr/lib/systemd/system/runbook-*";
+const GENERATED: &str = "/usr/local /usr/src/linux-* /usr/lib/modules /usr/lib/locale /usr/share/mime /usr/share/info \
+    /usr/share/keyrings */__pycache__ *.cache *.compiled *.pyc *.jsa */.uuid */hwdb.bin */policy-rc.d*";
 
 /// Databases that can't be dumped here, and whose files tear while they run.
 const UNDUMPED: &str = "mongod* influx* elasticsearch opensearch clickhouse* unifi";
 
 /// The age from which the backup of the containers no longer stands in for their files.
 const WEEK: i64 = 7 * 86_400;
+
+/// The most vanished folders that are looked for under as many new names.
+const MOST_RENAMED: usize = 8;
 
 wanted_system! {
     /// Further disks and folders to save, each as PATH or HOST:PATH. The repository remembers them.
@@ -123,6 +126,18 @@ pub(crate) fn converge(wanted: Wanted) -> Result<SavedSystem> {
     let items = list_items(&host, &input, &ledger, &before, &profile)?;
     ledger.add_night_after_rollbacks(&host, &items, &wanted.answers, &all, |night| backups.ledger(night))?;
 
+    let sizes = items.iter().filter_map(|it| Some(ledger.items.get(&it.name)?.measure.all.bytes));
+    let bytes = sizes.fold(containers.bytes, u64::saturating_add);
+    let coverage = coverage::of_machine(&facts, bytes, lines, |service| gap(service, &facts, &input, &profile));
+    for it in coverage.iter().filter(|it| it.state == Protection::Unprotected) {
+        warn!("not saved: {} ({})", it.name, it.text);
+        profile.gaps.push(it.name.clone());
+    }
+    let is_program =
+        |name: &&String| facts.units().contains_key(name.as_str()) || facts.listeners().contains_key(name.as_str());
+    let by_hand = coverage.iter().filter(|it| it.state == Protection::Fragile).map(|it| &it.name).filter(is_program);
+    profile.gaps.extend(by_hand.filter(|it| !profile.units.contains_key(*it)).chain(&profile.layout.exclude).cloned());
+
     let tonight = SystemNight { ledger, profile };
     let night = Night {
         is_whole_host: true,
@@ -136,13 +151,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<SavedSystem> {
             .chain(exclusions_of(&tonight.profile.layout))
             .collect(),
     };
-    let saved = save::store(&backups, &all, &input, night)?;
-    let bytes = saved.iter().map(|it| it.size).fold(containers.bytes, u64::saturating_add);
-    let coverage = coverage::of_machine(&facts, bytes, lines, |service| gap(service, &input, &tonight.profile));
-    for it in coverage.iter().filter(|it| it.state == Protection::Unprotected) {
-        warn!("not saved: {} ({})", it.name, it.text);
-    }
-    let Some(saved) = saved else { return Ok(SavedSystem::default()) };
+    let Some(saved) = save::store(&backups, &all, &input, night)? else { return Ok(SavedSystem::default()) };
     backups.receipt(&saved.snapshot, &began.to_string())?;
     Ok(SavedSystem { snapshot: saved.snapshot, added: saved.added, coverage })
 }
@@ -247,7 +256,7 @@ fn exclusions_of(layout: &Layout) -> Vec<String> {
 }
 
 /// Says why the copy of a service's files isn't enough.
-fn gap(service: &str, input: &Save, profile: &Profile) -> Option<&'static str> {
+fn gap(service: &str, facts: &Facts, input: &Save, profile: &Profile) -> Option<&'static str> {
     let is_dumped = profile.servers.iter().any(|it| {
         let units = if it.is_postgres() {
             format!("postgresql@{}-{}", it.version, it.name)
@@ -260,6 +269,10 @@ fn gap(service: &str, input: &Save, profile: &Profile) -> Option<&'static str> {
         _ if input.stop_services.iter().any(|it| stem(it) == service) || is_dumped => None,
         _ if is_among("postgres* mysql mysqld mariadb*", service) && !service.contains("exporter") => {
             Some("root can't log in to dump it, so it needs `stop_services`")
+        }
+        "redis-server" if facts.has("redis") => None,
+        _ if is_among("redis-server* valkey-server*", service) => {
+            Some("it doesn't write its file for us, so it needs `stop_services`")
         }
         _ if is_among(UNDUMPED, service) => Some("its files tear while it runs, so it needs `stop_services`"),
         _ => service.starts_with("snap.").then_some("snaps aren't installed again"),
@@ -278,7 +291,10 @@ fn list_items(host: &Site<'_>, input: &Save, ledger: &Ledger, before: &Profile, 
         // One download is most of a home that has little else.
         let is_small = good.is_none_or(|it| it.lasting.files < 20);
         item.is_transient |= is_among("/root /home /usr/local /var/mail /var/backups", path) && is_small
-            || is_among("/var/spool /var/lib/misc /var/lib/dhcp /var/lib/php /var/lib/nfs /var/lib/fail2ban", path);
+            || is_among(
+                "*.before-2* *.restored-2* /var/spool /var/lib/misc /var/lib/dhcp /var/lib/php /var/lib/nfs /var/lib/fail2ban",
+                path,
+            );
         if let Some(good) = good.filter(|_| path == "/etc") {
             // A restore leaves most settings as the packages bring them.
             item.is_transient = !item.origin.restored.is_empty() && item.origin.restored != good.origin.restored;
@@ -296,6 +312,18 @@ fn list_items(host: &Site<'_>, input: &Save, ledger: &Ledger, before: &Profile, 
         true => (name.clone(), "is gone: is its disk mounted?"),
         false => (name.clone(), "is gone, or its server doesn't answer"),
     }));
+    let new = Vec::from_iter(
+        items.iter().filter(|it| !is_replaced && it.name.starts_with('/') && !ledger.items.contains_key(&it.name)),
+    );
+    for (name, _) in lost.clone().iter().filter(|it| it.0.starts_with('/')).take(MOST_RENAMED) {
+        let good = &ledger.items[name];
+        let has_its_files = |it: &&Item| {
+            good.compare(host, it).is_ok_and(|(verdict, seen)| verdict <= Verdict::Doubtful && !seen.matches.is_empty())
+        };
+        if new.iter().take(MOST_RENAMED).any(has_its_files) {
+            lost.retain(|it| !is_in(it.0.trim_start_matches("sqlite://"), name));
+        }
+    }
     if is_replaced && !ledger.items["/etc"].is_named("/etc", &input.answers.accept) {
         items.retain(|it| it.name != "/etc");
         lost.push(("/etc".to_owned(), "is that of another installation, which wasn't restored"));

@@ -24,6 +24,9 @@ const GENERATED: &str = "passwd* group* shadow* gshadow* subuid* subgid* hosts h
 /// The generated files that only fit their own release.
 const OF_THE_RELEASE: &str = "pam.d/common-* pam.d/runuser* profile python3 default/locale";
 
+/// Those of an installation's own units whose settings fit any machine.
+const UPKEEP: &str = "apt-daily* dpkg-db-backup e2scrub* fstrim fwupd* packagekit smartmontools ModemManager";
+
 /// The settings that can lock the user out, each with their units.
 pub(super) const WAYS_IN: [(&str, &str, &str); 3] = [
     ("sudo", "sudoers sudoers.d sudo.conf doas.conf pam.d security nsswitch.conf", "-"),
@@ -52,8 +55,8 @@ fn choose(names: &str) -> Job {
 
 /// Puts all settings in place but the ways in, and those of the `rebuilt` database clusters.
 pub(super) fn restore(target: &Target<'_>, old: &Profile, rebuilt: Vec<String>) -> Result<()> {
-    let units =
-        OWN_UNITS.split(' ').flat_map(|it| ["", "*/"].map(|folder| format!("/etc/systemd/system/{folder}{it}.*")));
+    let own_units = OWN_UNITS.split(' ').filter(|it| !is_among(UPKEEP, it));
+    let units = own_units.clone().flat_map(|it| ["", "*/"].map(|folder| format!("/etc/systemd/system/{folder}{it}.*")));
     let mut left_out = Vec::from_iter(never(target, old).into_iter().chain(units).chain(rebuilt));
     left_out.extend(WAYS_IN.iter().map(|it| it.1).chain([OF_THE_MACHINE]).flat_map(in_etc));
     let mut job = choose("*").args(&left_out).then("put_settings").then("remove_defaults").args(&left_out);
@@ -63,9 +66,11 @@ pub(super) fn restore(target: &Target<'_>, old: &Profile, rebuilt: Vec<String>) 
         warn!("your edits to files of the old release stay in {}: {}", target.saved(), list(&edited));
     }
     job.add("apply_settings", edited.iter().filter(|_| is_same));
+    job.add("apply_modes", ["/usr/bin", "/usr/sbin"].into_iter().filter(|_| is_same).chain(["/etc"]));
     job.add("disable_units", old.enabled.iter().filter(|it| target.choices.forbids(it)));
     if !target.is_sandbox() {
-        job = job.and(choose(OF_THE_MACHINE)).then("show_settings").arg(list(&old.addresses));
+        let units = String::from_iter(own_units.map(|it| format!(" systemd/system/{it}.*")));
+        job = job.and(choose(&format!("{OF_THE_MACHINE}{units}"))).then("show_settings").arg(list(&old.addresses));
     }
     target.change("settings", "put the changed and added settings in place", job)?;
 
