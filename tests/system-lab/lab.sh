@@ -85,7 +85,7 @@ boot() {
     mount -t cgroup2 cgroup2 /sys/fs/cgroup; mount -t tmpfs tmpfs /run
     mkdir -p "/sys/fs/cgroup/$0"; echo $$ > "/sys/fs/cgroup/$0/cgroup.procs"
     shift; SYSTEMD_SECCOMP=0 SYSTEMD_NSPAWN_API_VFS_WRITABLE=network exec systemd-nspawn "$@"' \
-    "$NET-$1" "$dir" --quiet --boot --register=no --keep-unit "--machine=m$RANDOM" "--hostname=$1" --network-bridge=lan \
+    "$NET-$1" "$dir" --quiet --boot --register=no --keep-unit "--machine=$1" "--hostname=$1" --network-bridge=lan \
     --resolv-conf=off --timezone=off --link-journal=no --capability=CAP_BPF "--directory=$dir/root" \
     "--bind=$dir/docker:/var/lib/docker" "${options[@]}"
   eventually on "$1" 'systemctl is-system-running | grep -E "running|degraded"' || die "$(tail "$dir.log")"

@@ -1,5 +1,5 @@
 # The lives of whole hosts. Source it after lab.sh, and call one of the last functions.
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2016,SC2119,SC2120 # Machines expand their scripts, and `expect` passes arguments.
 
 # shellcheck source=services.sh
 . "$TESTS/system-lab/services.sh"
@@ -49,7 +49,7 @@ save_by_hand() {
   printf '[answers]\nrepository = "sftp:ann@198.19.0.2:restic"\n' >> "$LAB/book/hosts.toml"
   for name in save prove restore; do expect 0 wrote rb new --from "system-$name"; done
   expect 0 '' rb init --access
-  expect 0 '' rb backup --include nas:/mnt/data
+  expect 0 '' rb backup --include nas:/mnt/data --exclude '*.sql' --exclude '*dump'
 }
 
 # move_to NAME NUMBER [SUITE]: a fresh machine becomes the host `nas`.

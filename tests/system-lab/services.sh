@@ -104,9 +104,9 @@ check_program() { eventually on vault "curl -f $ADDRESS:8123"; answers vault "cu
 
 add_cron() {
   echo "$MARK" | install -o ann -m 600 /dev/stdin /home/ann/mark
-  printf '%s cp /home/ann/mark /dev/shm/cron\n' @reboot '* * * * *' | crontab -u ann -
+  printf '%s cp /home/ann/mark /run/lock/cron\n' @reboot '* * * * *' | crontab -u ann -
 }
-check_cron() { eventually on "$HOST" "grep $MARK /dev/shm/cron"; }
+check_cron() { eventually on "$HOST" "grep $MARK /run/lock/cron"; }
 
 add_stack() {
   command -v docker || apt-get install -y --no-install-recommends docker-cli

@@ -40,6 +40,8 @@ look_services() {
     systemctl show '*.service' '*.socket' '*.timer' '*.path' --state=active -p Id,SubState,UnitFileState \
       -p FragmentPath,MainPID,TriggeredBy,WantedBy,RequiredBy,BusName > "$scratch"
     awk -v RS= '{ gsub(/\n/, "\t"); print "unit\t" $0 }' "$scratch"
+    systemctl list-sockets --no-legend --show-types --full |
+      awk '$1 ~ /:[0-9]+$/ { print "port\t" ($2 == "Stream" ? "tcp" : "udp") "\t" $1 "\t-\t" $3 }'
   fi
   ss -Hlntup > "$scratch" || { tell no_ports; return 0; }
   sed -nE 's/^([a-z]+)( +[^ ]+){3} +([^ ]+) .*users:\(\("([^"]*)",pid=([0-9]+).*/\1 \3 \5 \4/p' "$scratch" |

@@ -135,9 +135,17 @@ fn risks_of_a_reboot(facts: &Facts, mounts: &[Mount]) -> Vec<Covered> {
             all.push(Protection::Fragile.of(name, "it isn't enabled"));
         }
     }
-    let by_hand = facts.listeners().into_keys().filter(|it| facts.has("unit") && !it.ends_with(".service"));
+    let by_hand = facts.listeners().into_keys().filter(|it| facts.has("unit") && stem(it) == *it);
     all.extend(by_hand.map(|it| Protection::Fragile.of(it, "no unit has started it")));
-    for it in mounts.iter().filter(|it| it.is_share() || it.is_disk && !it.is_lent && it.kind != "zfs") {
+    let is_view = |it: &Mount| {
+        !it.is_disk
+            && (it.used > 0 || is_among("tmpfs fuse.mergerfs", &it.kind))
+            && !is_among(
+                "/run /dev /sys /etc /usr /var/snap /var/lib/lx* /var/lib/incus /var/lib/containers /var/lib/ceph",
+                &it.point,
+            )
+    };
+    for it in mounts.iter().filter(|it| is_view(it) || it.is_share() || it.is_disk && !it.is_lent && it.kind != "zfs") {
         let is_automatic = facts.rows("mount").any(|[point, kind]| kind == "autofs" && is_in(&it.point, point));
         let is_managed = it.point == "/" || is_among("/mnt/pve /var/lib/docker", &it.point) || it.is_of_the_system();
         if !it.is_declared && !is_automatic && !is_managed {
@@ -177,7 +185,7 @@ mod tests {
             container|/web|no
             container|/db|always";
         assert_eq!(names(host, Protection::Unprotected), "/mnt/my disk, smbd");
-        assert_eq!(names(host, Protection::Fragile), "smbd.service, /mnt/films, web");
+        assert_eq!(names(host, Protection::Fragile), "smbd.service, /export, /mnt/films, web");
     }
 
     #[test]

@@ -162,7 +162,7 @@ impl Facts {
     pub fn listeners(&self) -> BTreeMap<&str, Listener> {
         let mut all = BTreeMap::<_, Listener>::new();
         for [protocol, address, program, group] in self.rows("port") {
-            let unit = group.rsplit('/').find(|it| it.ends_with(".service"));
+            let unit = group.rsplit('/').find(|it| stem(it) != *it);
             let is_contained = is_among("docker docker-*.scope libpod* kubepods* lxc* runbook-*", group);
             let is_basic = is_among("systemd sshd* dhclient dhcpcd dockerd docker-proxy containerd", program);
             let Some((host, port)) = address.rsplit_once(':') else { continue };
@@ -170,10 +170,12 @@ impl Facts {
                 let own = all.entry(unit.unwrap_or(program)).or_default();
                 let is_lasting = port.parse().is_ok_and(|it: u16| it < FIRST_RANDOM_PORT);
                 own.ports.extend(is_lasting.then(|| format!("{protocol} {port}")));
-                own.is_public |= !host.contains("127.") && host != "[::1]" && (is_lasting || protocol == "tcp");
+                own.is_public |= !host.trim_start_matches("[::ffff:").starts_with("127.")
+                    && host != "[::1]"
+                    && (is_lasting || protocol == "tcp");
             }
         }
-        all.retain(|name, it| it.is_public || name.ends_with(".service") && !it.ports.is_empty());
+        all.retain(|name, it| it.is_public || stem(name) != *name && !it.ports.is_empty());
         all
     }
 }

@@ -37,6 +37,8 @@ save_backup() {
   for_each_of -attach look_file_count "$@"
   set --
   while IFS= read -r argument; do set -- "$@" "$argument"; done < "$scratch.arguments"
+  # No pattern of the user's may hit the dumps and the ledger.
+  ! grep -q '^--exclude=' "$scratch.arguments" || set -- "$@" "--exclude=!$own/data"
   back_up "$@" "--host=$backup" "$own/data" > "$scratch.result"
   if unread=$(grep -m 1 '^unread ' "$scratch.result"); then
     restic forget "$snapshot" > /dev/null 2>&1 || echo "remove the snapshot $snapshot: it is not whole" >&2

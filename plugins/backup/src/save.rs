@@ -210,7 +210,9 @@ fn parts(backups: &Backups<'_>, id: &str, files: Option<u64>, lines: &[String], 
     let mut amounts = Vec::from_iter(names.iter().filter_map(|name| Some(record_of(name)?.measure.all)));
     let others = values("files ").into_iter().filter_map(|count| count.parse().ok());
     let counted = amounts.iter().map(|it| it.files).chain(others).fold(0, u64::saturating_add);
-    amounts.extend(Amount::parse_all(&values("dump "), values("dump ").len())?);
+    let dumps = Amount::parse_all(&values("dump "), values("dump ").len())?;
+    let dumps = Vec::from_iter(names.iter().copied().filter(|it| it.contains("://")).zip(dumps));
+    amounts.extend(dumps.iter().map(|it| it.1));
     // Listing many files costs half as much as saving them, so that is only done if restic's own count differs.
     if amounts.len() != names.len() || files != Some(counted) {
         amounts = backups.amounts(id, &Vec::from_iter(paths.iter().map(String::as_str)))?;
@@ -218,7 +220,9 @@ fn parts(backups: &Backups<'_>, id: &str, files: Option<u64>, lines: &[String], 
     let mut parts = Vec::new();
     for (name, path) in names.into_iter().zip(&paths) {
         let amount: Amount = paths.iter().zip(&amounts).filter(|(it, _)| is_in(it, path)).map(|(_, it)| *it).sum();
-        if let Some(shortfall) = record_of(name).and_then(|it| it.expected()?.shortfall(amount)) {
+        let of_dump =
+            dumps.iter().find(|it| it.0 == name && amount.files < it.1.files).map(|it| format!("{amount} of {}", it.1));
+        if let Some(shortfall) = record_of(name).and_then(|it| it.expected()?.shortfall(amount)).or(of_dump) {
             let fault = format!("of {name}, the snapshot has only {shortfall}");
             report_incomplete(backups, id, &fault)?;
             fail!("the backup is incomplete: {fault}");

@@ -58,9 +58,11 @@ saved_lines() { NAME=$2 awk -F : '$1 == ENVIRON["NAME"]' "$saved/etc/$1"; }
 
 # Gives the added users their passwords, and all users their groups.
 finish_accounts() {
-  awk -F : -v new="$new_account" 'NR == FNR { if ($2 == new) added[$1]; next } $1 in added' /etc/shadow "$saved/etc/shadow" > "$scratch"
-  awk -F : '$8 != "" { print $8, $1 }' "$scratch" | xargs -rn 2 chage -E
-  cut -d : -f 1,2 "$scratch" | chpasswd -e
+  cp -p /etc/shadow /etc/shadow.runbook
+  awk -F : -v new="$new_account" 'NR == FNR { old[$1] = $0; next } { print $2 == new && $1 in old ? old[$1] : $0 }' \
+    "$saved/etc/shadow" /etc/shadow > /etc/shadow.runbook
+  sync /etc/shadow.runbook
+  mv /etc/shadow.runbook /etc/shadow
   awk -F : '{ for (i = split($4, members, ","); i > 0; i--) print members[i], $1 }' "$saved/etc/group" |
     while read -r user group; do ! getent passwd "$user" > /dev/null || gpasswd -a "$user" "$group" > /dev/null; done
 }
@@ -161,6 +163,9 @@ put_data() {
   [ "$1" = / ] || cp -aT "$stage" "$1/"
   rmdir "$stage"
   sync -f "$1"
+  aside=${1%/}/.runbook-replaced
+  example=$(find "$aside" \( -path '/.runbook-replaced/[uv][sa]r' -o -path "$aside/*/.*" \) -prune -o -type f -print -quit) || :
+  [ -z "$example" ] || echo "warning: files that were here have made way for the saved ones, such as $example"
 }
 
 # choose_settings 'PATTERN...' LEFT_OUT...: copies those of the saved settings that match a pattern, and that were
@@ -191,8 +196,8 @@ put_settings() {
 
 # After `choose_settings`, names them: ADDRESSES
 show_settings() {
-  echo "warning: the saved host had the addresses $1. Its settings of the boot, the disks and the network aren't" \
-    "copied. See $saved/etc: $(find "$work/settings/etc" \( -type f ! -empty -o -lname /dev/null \) ! -name 'runbook-*' -printf '%P\n' | sort | head -n 20 | xargs -d '\n')"
+  echo "warning: the saved host had the addresses $1. Settings of its boot, disks, network or release aren't" \
+    "copied. See $saved/etc: $(find "$work/settings/etc" \( -type f ! -empty -o -lname /dev/null \) ! -name 'runbook-*' -printf '%P\n' | sort | head -n 40 | xargs -d '\n')"
 }
 
 # Removes the defaults that the saved host didn't have, except for those that match a pattern: PATTERN...
@@ -214,8 +219,12 @@ apply_settings() {
   done < "$saved$own/data/diversions"
   for file; do [ ! -e "$file" ] || cp -a --remove-destination "$saved$file" "$file"; done
   [ ! -d "$saved/usr" ] || tar -C "$saved" --numeric-owner --xattrs -cf - usr | tar -C / --xattrs --xattrs-include='*' --skip-old-files -xf -
-  awk 'NR == FNR { for (i = 2; i <= NF; i++) known[$i]; next } /^[0-9a-f]/ && !($2 in known)' /etc/hosts "$saved/etc/hosts" > "$scratch" || :
+  awk 'NR == FNR { for (i = 2; i <= NF; i++) known[$i]; next }
+    /^[0-9a-f:]/ { for (i = 2; i <= NF; i++) if (!($i in known)) { print; next } }' /etc/hosts "$saved/etc/hosts" > "$scratch" || :
   cat "$scratch" >> /etc/hosts
+  while IFS=: read -r user _ _ _ _ _ shell; do
+    case $shell in */bash | */zsh | */fish) [ ! -x "$shell" ] || usermod -s "$shell" "$user" > /dev/null ;; esac
+  done < "$saved/etc/passwd"
   for job in /var/spool/cron/atjobs/*; do
     [ ! -f "$job" ] || sed -i "2s/^# atrun uid=[0-9]*/# atrun uid=$(stat -c %u "$job")/" "$job"
   done
@@ -245,10 +254,13 @@ apply_modes() {
 # add_mount FIELD PLACE: copies the line of the saved /etc/fstab, so that it can't stop a boot, and mounts it.
 add_mount() {
   findmnt --fstab -M "$2" > /dev/null ||
-    FIELD=$1 awk '!/^[ \t]*#/ && $2 == ENVIRON["FIELD"] { $4 = ($4 == "" ? "" : $4 ",") "nofail"; print }' "$saved/etc/fstab" >> /etc/fstab
+    FIELD=$1 awk '!/^[ \t]*#/ && $2 == ENVIRON["FIELD"] { if ($4 !~ /nofail/) $4 = ($4 == "" ? "" : $4 ",") "nofail"; print }' "$saved/etc/fstab" >> /etc/fstab
   mkdir -p "$2"
   mountpoint -q "$2" || timeout 120 mount "$2" || fail "$2 can't be mounted. Mend that, or add it to \`without\`"
 }
+
+# A sandbox reaches no share.
+try_mount() { (add_mount "$@") || :; }
 
 # Tells the next night that these items have been restored: LABEL NAME...
 note_items() {

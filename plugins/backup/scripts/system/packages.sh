@@ -55,6 +55,15 @@ list_offers() {
   tell end
 }
 
+# Prints the packages that these recommend, and that have taken over some of their files.
+list_parts() {
+  run_apt apt-cache show --no-all-versions apt "$@" > "$scratch" 2> /dev/null || :
+  # shellcheck disable=SC2046 # Each word is a package.
+  run_apt apt-cache show --no-all-versions $(sed -n 's/^Recommends: //p' "$scratch" | tr , '\n' | awk '{ print $1 }') |
+    awk -v wanted=" $* " '$1 == "Package:" { name = $2 }
+      $1 == "Replaces:" { for (i = 2; i < NF; i++) if (index(wanted, " " $i " ") && $(i + 1) ~ /</) print "part\t" name }'
+}
+
 # Downloads packages, and prints those that their installation would remove.
 try_packages() {
   for mode in --download-only --simulate; do

@@ -71,7 +71,7 @@ create_cluster() {
 create_mysql() {
   [ ! -d "$1/mysql" ] || return 0
   install -d -o mysql -g mysql "$1/"
-  mariadb-install-db --user=mysql >&2 || mysqld --initialize-insecure --user=mysql
+  mariadb-install-db --user=mysql --skip-test-db >&2 || mysqld --initialize-insecure --user=mysql
 }
 
 start_server() {
@@ -91,7 +91,7 @@ load_dump() {
 }
 
 # stage_sqlite FOLDER FILE
-stage_sqlite() { prepare_sqlite "$saved$1/dump" "$2"; cp -p "$saved$1/dump" "$2"; }
+stage_sqlite() { prepare_sqlite "$saved$1/dump" "$2"; rm -f "$2-wal" "$2-shm" "$2-journal"; cp -p "$saved$1/dump" "$2"; }
 
 # After `choose_settings`, prepares both sides of a change of the ways in: NAME
 prepare_access() {

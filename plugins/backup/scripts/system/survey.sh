@@ -23,7 +23,7 @@ look_entries_of() {
   for folder; do
     case $shares in *"<$folder>"*) continue ;; esac
     [ ! -L "$folder" ] || continue
-    for path in "${folder%/}"/* "${folder%/}"/.[!.]*; do
+    for path in "${folder%/}"/* "${folder%/}"/.[!.]* "${folder%/}"/..?*; do
       case $shares in *"<$path>"*) continue ;; esac
       case $path in *[[:cntrl:]]*) tell odd "$folder"; continue ;; esac
       if [ -L "$path" ]; then kind='link'; elif [ -f "$path" ]; then kind='file'; elif [ ! -d "$path" ]; then continue

@@ -243,6 +243,8 @@ impl Layout {
                 lines.extend(self.leave_unprotected(path, "a folder on a large disk"));
             } else if is_usable(path) {
                 self.folders.insert(path.to_owned());
+            } else {
+                lines.push(Protection::Unprotected.of(path, "rename it: its name isn't UTF-8"));
             }
         }
         for path in self.include.clone().iter().map(String::as_str).filter(is_there) {

@@ -64,6 +64,8 @@ pub(super) fn choose(target: &Target<'_>, old: &Profile) -> Result<Installation>
     let sources = [&*old.release.code_name, if is_same { "" } else { &new.release.code_name }];
     let sources = Vec::from_iter(sources.into_iter().chain(target.choices.omitted_paths()));
     let job = Job::of("try_sources", &sources).then("list_offers").arg("apt").args(wanted.iter().map(|it| it.0));
+    let own = wanted.iter().filter(|it| it.1.reason == Reason::Chosen).map(|it| it.0);
+    let job = if is_same { job } else { job.then("list_parts").args(own) };
     let Some(lines) = target.prepare(&target.online, "ask the saved package sources", job)? else {
         return Ok(Installation { summary, job: Job::default() });
     };
@@ -95,6 +97,8 @@ pub(super) fn choose(target: &Target<'_>, old: &Profile) -> Result<Installation>
         held.extend(package.is_held.then(|| name.clone()));
         automatic.extend(matches!(package.reason, Reason::Dependency | Reason::Library).then_some(name));
     }
+    let parts = offers.all("part").filter(|it| !is_among(OF_THE_MACHINE, it) && !target.choices.omits(it));
+    install.extend(parts.map(str::to_owned));
     let complaints = String::from_iter(offers.all("complaint").take(3).map(|it| format!("\n{it}")));
     let advice = match target.is_sandbox() {
         true => "A recovery would stop there. If you would install them by hand, add them to `data_only`",

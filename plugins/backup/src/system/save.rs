@@ -8,7 +8,7 @@ use runbook_backup_core::ledger::{Answers, Item, Ledger, Record};
 use runbook_backup_core::loss::Verdict;
 use runbook_backup_core::machine::{Facts, is_among, stem};
 use runbook_backup_core::measure::{Origin, Source, find_pattern};
-use runbook_backup_core::paths::{Skip, exclusions, file_name, is_below, is_in, join, literal};
+use runbook_backup_core::paths::{Skip, exclusions, file_name, is_below, is_in, join, literal, matches};
 use runbook_backup_core::repository::Key;
 use runbook_backup_core::repository::data_folder;
 use runbook_backup_core::snapshots::Snapshots;
@@ -133,9 +133,12 @@ pub(crate) fn converge(wanted: Wanted) -> Result<SavedSystem> {
         warn!("not saved: {} ({})", it.name, it.text);
         profile.gaps.push(it.name.clone());
     }
-    let is_program =
-        |name: &&String| facts.units().contains_key(name.as_str()) || facts.listeners().contains_key(name.as_str());
-    let by_hand = coverage.iter().filter(|it| it.state == Protection::Fragile).map(|it| &it.name).filter(is_program);
+    let is_not_redone = |name: &&String| {
+        name.starts_with('/') && profile.layout.leaves_out(name)
+            || facts.units().contains_key(name.as_str())
+            || facts.listeners().contains_key(name.as_str())
+    };
+    let by_hand = coverage.iter().filter(|it| it.state == Protection::Fragile).map(|it| &it.name).filter(is_not_redone);
     profile.gaps.extend(by_hand.filter(|it| !profile.units.contains_key(*it)).chain(&profile.layout.exclude).cloned());
 
     let tonight = SystemNight { ledger, profile };
@@ -265,7 +268,15 @@ fn gap(service: &str, facts: &Facts, input: &Save, profile: &Profile) -> Option<
         };
         is_among(&units, service) && !it.dumped.is_empty()
     });
+    let word = service.split(['-', '@']).next().unwrap_or_default();
+    let places = ["/var/lib", "/opt", "/srv"].map(|it| join(it, word));
+    let mut places = places.into_iter().chain((word == "redis").then(|| "/var/lib/redis/dump.rdb".to_owned()));
+    let is_excluded = places.any(|path| {
+        profile.layout.exclude.iter().any(|it| matches(it, &path))
+            && facts.rows("entry").any(|[it]| file_name(it) == word && is_in(&path, it))
+    });
     match service {
+        _ if is_excluded && !is_dumped => Some("its data are excluded"),
         _ if input.stop_services.iter().any(|it| stem(it) == service) || is_dumped => None,
         _ if is_among("postgres* mysql mysqld mariadb*", service) && !service.contains("exporter") => {
             Some("root can't log in to dump it, so it needs `stop_services`")
@@ -289,7 +300,9 @@ fn list_items(host: &Site<'_>, input: &Save, ledger: &Ledger, before: &Profile, 
         without.extend(layout.patterns().map(|it| find_pattern(it)));
         let good = ledger.items.get(path).map(|it| &it.measure);
         // One download is most of a home that has little else.
-        let is_small = good.is_none_or(|it| it.lasting.files < 20);
+        let is_small = good.is_none_or(|it| {
+            it.lasting.files < 20 && it.sample.iter().filter(|it| !it.name.starts_with("/.")).count() < 3
+        });
         item.is_transient |= is_among("/root /home /usr/local /var/mail /var/backups", path) && is_small
             || is_among(
                 "*.before-2* *.restored-2* /var/spool /var/lib/misc /var/lib/dhcp /var/lib/php /var/lib/nfs /var/lib/fail2ban",
@@ -306,11 +319,14 @@ fn list_items(host: &Site<'_>, input: &Save, ledger: &Ledger, before: &Profile, 
         let had_it = before.layout.folders.contains(name) || before.layout.sqlite.contains(file);
         it.suspect.is_some() || had_it || before.servers.iter().any(|it| it.databases.contains(name))
     };
+    let is_lasting = |name: &str, it: &Record| {
+        it.expected().is_some() || is_in(name, "/home") && !name.contains('.') && !it.is_volatile
+    };
     let due = ledger.items.iter().filter(|(name, it)| is_due(name, it) && !items.iter().any(|it| it.name == **name));
-    let lost = due.filter(|(name, it)| is_replaced || it.expected().is_some() && !is_explained(name, before, now));
+    let lost = due.filter(|(name, it)| is_replaced || is_lasting(name, it) && !is_explained(name, before, now));
     let mut lost = Vec::from_iter(lost.map(|(name, _)| match name.starts_with('/') || name.starts_with("sqlite:") {
         true => (name.clone(), "is gone: is its disk mounted?"),
-        false => (name.clone(), "is gone, or its server doesn't answer"),
+        false => (name.clone(), "is gone, or its server is down or doesn't let root log in"),
     }));
     let new = Vec::from_iter(
         items.iter().filter(|it| !is_replaced && it.name.starts_with('/') && !ledger.items.contains_key(&it.name)),

@@ -16,13 +16,14 @@ const OF_THE_MACHINE: &str = "fstab crypttab default/grub* grub.d kernel* initra
     cloud watchdog.conf";
 
 /// The files that an installation generates, or that are merged in another way.
-const GENERATED: &str = "passwd* group* shadow* gshadow* subuid* subgid* hosts hostname machine-id mtab adjtime .* \
-    *-release debian_version ld.so.cache alternatives ca-certificates.conf* ssl/certs/ca-certificates.crt shells mailcap \
-    console-setup fake-hwclock.data apt/sources.list* apt/trusted.gpg* apt/preferences* apt/auth.conf* ssh/ssh_host_* \
-    systemd/system/*/runbook-restore.conf systemd/system/*.swap systemd/system/snap[.-]* systemd/system/*/snap[.-]*";
+const GENERATED: &str = "passwd passwd- group group- shadow shadow- gshadow gshadow- subuid subuid- subgid subgid- \
+    hosts hostname machine-id mtab adjtime .pwd.lock .updated os-release lsb-release debian_version ld.so.cache \
+    alternatives ssl/certs/ca-certificates.crt mailcap console-setup fake-hwclock.data apt/sources.list* \
+    apt/trusted.gpg* apt/preferences* apt/auth.conf* ssh/ssh_host_* systemd/system/*/runbook-restore.conf \
+    systemd/system/*.swap systemd/system/snap[.-]* systemd/system/*/snap[.-]*";
 
-/// The generated files that only fit their own release.
-const OF_THE_RELEASE: &str = "pam.d/common-* pam.d/runuser* profile python3 default/locale";
+/// The files that only fit their own release. On another, they are shown.
+const OF_THE_RELEASE: &str = "pam.d/common-* profile ca-certificates.conf apt/sources.list";
 
 /// Those of an installation's own units whose settings fit any machine.
 const UPKEEP: &str = "apt-daily* dpkg-db-backup e2scrub* fstrim fwupd* packagekit smartmontools ModemManager";
@@ -70,14 +71,19 @@ pub(super) fn restore(target: &Target<'_>, old: &Profile, rebuilt: Vec<String>) 
     job.add("disable_units", old.enabled.iter().filter(|it| target.choices.forbids(it)));
     if !target.is_sandbox() {
         let units = String::from_iter(own_units.map(|it| format!(" systemd/system/{it}.*")));
-        job = job.and(choose(&format!("{OF_THE_MACHINE}{units}"))).then("show_settings").arg(list(&old.addresses));
+        let of_release = if is_same { String::new() } else { format!(" {OF_THE_RELEASE}") };
+        job = job
+            .and(choose(&format!("{OF_THE_MACHINE}{units}{of_release}")))
+            .then("show_settings")
+            .arg(list(&old.addresses));
     }
     target.change("settings", "put the changed and added settings in place", job)?;
 
     for (field, place) in old.portable_mounts.iter().map(|it| (it, fstab_place(it))) {
-        if !target.is_sandbox() && !target.choices.omits(&place) {
+        if !target.choices.omits(&place) {
+            let function = if target.is_sandbox() { "try_mount" } else { "add_mount" };
             let summary = format!("mount {place}");
-            target.change(&summary, &summary, Job::of("add_mount", [field, &place]))?;
+            target.change(&summary, &summary, Job::of(function, [field, &place]))?;
         }
     }
     Ok(())
