@@ -265,6 +265,8 @@ fn a_run_is_resumed_after_its_action_was_merged_into_another() {
 
 /// The places where the host may name a standard plugin or action. None of them treats a step by its name.
 const MAY_NAME: &[(&str, &[&str])] = &[
+    // A label of hosts.
+    ("init/system.rs", &["system"]),
     // Examples in `--help`.
     ("runbook-cli/src/args.rs", &["core/file", "core/copy"]),
     ("runbook-cli/src/args/plugin.rs", &["core/file"]),

@@ -317,6 +317,7 @@ fn init_finds_the_controller_and_copies_its_backup() {
     // The lab's system also has Docker.
     let answers = [
         ("h3]: ", ""),
+        ("or none? [h1 h3] ", "none"),
         ("h3 now? [y/n] ", "n"),
         ("unifi on h1 now? [y/n] ", "y"),
         ("between them: ", "h3"),

@@ -96,7 +96,7 @@ random_host() {
   destroy nas
   if ((RANDOM % 2)); then mkdir -p "$LAB/new/disks/data"; fi
   ANN=$((1000 + RANDOM % 2)) move_to new 4
-  on new "for id in $((101 + RANDOM % 3)) $((104 + RANDOM % 3)) $((992 + RANDOM % 7)); do useradd -r -u \$id other\$id || :; done"
+  on new "for id in 600 $((101 + RANDOM % 3)) $((104 + RANDOM % 3)) $((992 + RANDOM % 7)); do useradd -r -u \$id other\$id || :; done"
   expect 0 succeeded restore
   check new 4 "${all[@]}"
   expect 0 ' 0 changed' restore
@@ -134,7 +134,8 @@ mishaps() {
   expect 10 "meter.service wouldn't survive a reboot" rb status --waive nas:/mnt/films
   on nas 'systemctl enable meter; rm -r /opt/meter/data'
   expect 0 '' rb restore nas:/opt/meter --yes
-  on nas 'echo nonsense > /etc/nginx/conf.d/bad.conf
+  expect 0 '' rb restore /opt/meter/data/meter.db --yes
+  on nas 'setfacl -m u:ann:r /opt/meter/data/meter.db; echo nonsense > /etc/nginx/conf.d/bad.conf
     printf "Match LocalAddress 198.19.0.4\n DenyUsers ann\n" >> /etc/ssh/sshd_config'
   check nas 3 program
   expect 0 '' rb backup

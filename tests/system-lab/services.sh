@@ -9,7 +9,7 @@ packages_of() {
       mariadb | redis) echo "$service-server" ;;
       mosquitto) echo mosquitto mosquitto-clients ;;
       samba) echo samba acl ;;
-      program) echo busybox-static sqlite3 ;;
+      program) echo busybox-static sqlite3 acl ;;
       stack) echo docker.io docker-compose busybox-static ;;
       held) echo hello logrotate libcap2-bin ;;
       locked) echo nftables ;;
@@ -38,15 +38,20 @@ check_nginx() {
 
 add_postgresql() {
   echo 'host all all 198.19.0.0/24 scram-sha-256' | tee -a /etc/postgresql/*/main/pg_hba.conf
-  pg_ctlcluster "$(ls /etc/postgresql)" main restart
+  install -d -o postgres /srv/space
+  echo "$MARK" > /srv/space/note
   runuser -u postgres -- psql -v ON_ERROR_STOP=1 <<SQL
-alter system set listen_addresses = '*'; create user wiki password 'hush-wiki'; create database wiki owner wiki;
+alter system set listen_addresses = '*'; create user wiki password 'hush-wiki';
+create tablespace space location '/srv/space'; create database wiki owner wiki tablespace space;
 \c wiki
 set role wiki; create table pages as select '$MARK' as text, generate_series(1, 500) as id;
 SQL
   pg_ctlcluster "$(ls /etc/postgresql)" main restart
 }
-check_postgresql() { answers vault "psql postgres://wiki:hush-wiki@$ADDRESS/wiki -c 'select text from pages where id = 500'"; }
+check_postgresql() {
+  answers "$HOST" 'cat /srv/space/note'
+  answers vault "psql postgres://wiki:hush-wiki@$ADDRESS/wiki -c 'select text from pages where id = 500'"
+}
 
 add_mariadb() {
   systemctl stop mariadb
@@ -54,9 +59,11 @@ add_mariadb() {
   echo '/mnt/data/mysql /var/lib/mysql none bind' >> /etc/fstab
   mount /var/lib/mysql
   systemctl start mariadb
+  mariadb-tzinfo-to-sql /usr/share/zoneinfo/Europe/Berlin Berlin | mariadb mysql
+  mariadb -e "install soname 'auth_ed25519'; create role clerk; create user ed identified via ed25519 using password('a'); grant clerk to ed"
   mariadb -e "create database shop; create table shop.goods as select '$MARK' as text; grant all on shop.* to shop identified by 'hush-shop'"
 }
-check_mariadb() { answers "$HOST" 'mariadb -h 127.0.0.1 -u shop -phush-shop -e "select * from shop.goods"'; }
+check_mariadb() { answers "$HOST" 'mariadb -h 127.0.0.1 -u shop -phush-shop -e "select * from shop.goods where convert_tz(now(), \"+0:00\", \"Berlin\")"'; }
 
 add_redis() { printf '%s\n' "set mark $MARK" 'config set requirepass "hush- a"' 'config rewrite' | redis-cli; }
 check_redis() { answers "$HOST" 'redis-cli -a "hush- a" get mark'; }
@@ -89,18 +96,23 @@ add_dnsmasq() { printf 'no-resolv\ntxt-record=nas.test,%s\n' "$MARK" >> /etc/dns
 check_dnsmasq() { answers vault "dig @$ADDRESS nas.test txt"; }
 
 add_program() {
-  useradd -r meter
+  useradd -r -u 600 meter
   mkdir -p /opt/meter/data
   cp /bin/busybox /opt/meter/httpd
   sqlite3 /opt/meter/data/meter.db "pragma journal_mode = wal; create table readings as select '$MARK'"
   echo 'sqlite3 meter.db "select * from readings" > index.html; exec /opt/meter/httpd -f -p 8123 5< meter.db' > /usr/bin/meter
   chown -R meter: /opt/meter/data
-  chmod 700 /opt/meter/data
+  chmod go= -R /opt/meter/data
+  setfacl -m u:ann:r /opt/meter/data/meter.db
   printf '[Service]\nUser=meter\nWorkingDirectory=/opt/meter/data\nExecStart=sh -e /usr/bin/meter\n[Install]\nWantedBy=multi-user.target\n' \
     > /etc/systemd/system/meter.service
   systemctl enable --now meter
 }
-check_program() { eventually on vault "curl -f $ADDRESS:8123"; answers vault "curl -sS $ADDRESS:8123"; }
+check_program() {
+  eventually on vault "curl -f $ADDRESS:8123"
+  answers vault "curl -sS $ADDRESS:8123"
+  [ "$HOST" = nas ] || on "$HOST" 'getfacl -p /opt/meter/data/meter.db | grep user:ann'
+}
 
 add_cron() {
   echo "$MARK" | install -o ann -m 600 /dev/stdin /home/ann/mark

@@ -131,7 +131,11 @@ fn risks_of_a_reboot(facts: &Facts, mounts: &[Mount]) -> Vec<Covered> {
     let mut all = Vec::new();
     for (name, unit) in facts.units().into_iter().filter(|(name, _)| !is_own_unit(name)) {
         let is_pulled_in = ["TriggeredBy", "WantedBy", "RequiredBy", "BusName"].iter().any(|it| unit.contains_key(it));
-        if !is_pulled_in && unit.get("UnitFileState") != Some(&"enabled") && unit.get("SubState") != Some(&"exited") {
+        let is_own = unit.get("FragmentPath").is_some_and(|it| is_in(it, "/etc"));
+        let is_for_now = is_own && unit.get("UnitFileState") == Some(&"enabled-runtime");
+        if is_for_now
+            || !is_pulled_in && unit.get("UnitFileState") != Some(&"enabled") && unit.get("SubState") != Some(&"exited")
+        {
             all.push(Protection::Fragile.of(name, "it isn't enabled"));
         }
     }

@@ -30,7 +30,7 @@ save_backup() {
 
   # It waits for others while everything still runs.
   case $* in *'-containers -services -tags'*) ;; *) wait_for_repository ;; esac
-  "${before_backup:-:}"
+  "${before_backup:-:}" "$@"
   stop_users "$@"
   for_each_of -databases add_database "$@"
   look_file_count "$own/data"

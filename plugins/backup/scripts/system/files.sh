@@ -222,9 +222,7 @@ apply_settings() {
   awk 'NR == FNR { for (i = 2; i <= NF; i++) known[$i]; next }
     /^[0-9a-f:]/ { for (i = 2; i <= NF; i++) if (!($i in known)) { print; next } }' /etc/hosts "$saved/etc/hosts" > "$scratch" || :
   cat "$scratch" >> /etc/hosts
-  while IFS=: read -r user _ _ _ _ _ shell; do
-    case $shell in */bash | */zsh | */fish) [ ! -x "$shell" ] || usermod -s "$shell" "$user" > /dev/null ;; esac
-  done < "$saved/etc/passwd"
+  update_users
   for job in /var/spool/cron/atjobs/*; do
     [ ! -f "$job" ] || sed -i "2s/^# atrun uid=[0-9]*/# atrun uid=$(stat -c %u "$job")/" "$job"
   done
@@ -232,10 +230,23 @@ apply_settings() {
     if [ "$type" = d ]; then type=-d; else type=/dev/null; fi
     exists "$path" || install -m "$mode" -o "$user" -g "$group" "$type" "$path"
   done < "$saved$own/data/folders"
-  update-alternatives --set-selections < "$saved$own/data/alternatives" > /dev/null
+  while read -r link name _ path; do
+    update-alternatives --set "$name" "$path" || { update-alternatives --install "$link" "$name" "$path" 1 &&
+      update-alternatives --set "$name" "$path"; } || echo "warning: $link led to $path"
+  done < "$saved$own/data/alternatives"
   systemctl daemon-reload
   for command in ldconfig locale-gen update-ca-certificates 'systemd-tmpfiles --create' /lib/systemd/systemd-sysctl; do
     ! command -v "${command% *}" > /dev/null || $command > /dev/null 2>&1 || echo "warning: \`$command\` has failed"
+  done
+}
+
+# Gives the users that were here their saved names, shells and homes, as far as that can't end a login.
+update_users() {
+  grep -vxFf /etc/passwd "$saved/etc/passwd" | while IFS=: read -r user _ _ _ comment home shell; do
+    usermod -c "$comment" "$user"
+    case $shell in *sh) [ ! -x "$shell" ] || usermod -s "$shell" "$user" ;; esac
+    now=$(getent passwd "$user" | cut -d : -f 6)
+    [ "$now" = "$home" ] || { [ ! -d "$now/.ssh" ] && usermod -d "$home" "$user"; } || echo "warning: the home of $user was $home"
   done
 }
 

@@ -88,5 +88,5 @@ All of apt's output is in $work/apt.log"
   rmdir /etc/postgresql-common/createcluster.d /etc/postgresql-common 2> /dev/null || :
 }
 
-# mark_packages auto|hold PACKAGE...
+# mark_packages manual|auto|hold PACKAGE...
 mark_packages() { [ $# = 1 ] || apt-mark "$@" > /dev/null; }

@@ -79,6 +79,12 @@ start_server() {
   systemctl start "$1" && systemctl is-active --quiet "$1" || fail "$1 doesn't start: $(look_causes "$1" | cut -f 4)"
 }
 
+# add_mysql_plugin NAME LIBRARY: it may be there already. What needs a missing one fails later.
+add_mysql_plugin() {
+  container=$no_container
+  echo "install plugin $1 soname '$2'" | mysql_sql 2> /dev/null || :
+}
+
 # load_dump ADDRESS FOLDER: keeps a dump of what the database has.
 load_dump() {
   use_database "$1"
@@ -87,11 +93,19 @@ load_dump() {
   [ -z "$old" ] || echo "warning: $1 had data, which are now only in $old"
   if [ "$engine" = postgres ]; then postgres_load_roles all; else mysql_load_users missing; fi
   "load_$engine" "$container" "$folder" "$database"
-  [ "$engine" = postgres ] || mysql_load_users all
+  [ "$engine" = mysql ] || return 0
+  mysql_load_users all
+  [ ! -e "$saved$own/data/mysql-system.sql" ] || mysql_sql --database=mysql < "$saved$own/data/mysql-system.sql"
 }
 
-# stage_sqlite FOLDER FILE
-stage_sqlite() { prepare_sqlite "$saved$1/dump" "$2"; rm -f "$2-wal" "$2-shm" "$2-journal"; cp -p "$saved$1/dump" "$2"; }
+# stage_sqlite FOLDER FILE ADDRESS
+stage_sqlite() {
+  prepare_sqlite "$saved$1/dump" "$2"
+  rm -f "$2-wal" "$2-shm" "$2-journal"
+  cp -p "$saved$1/dump" "$2"
+  acl=$saved$own/data/acl-$(unique_name "$3")
+  [ ! -s "$acl" ] || setfacl --set-file="$acl" "$2"
+}
 
 # After `choose_settings`, prepares both sides of a change of the ways in: NAME
 prepare_access() {

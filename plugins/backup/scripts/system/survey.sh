@@ -67,7 +67,12 @@ look_native_servers() {
     tell server postgres "$version" "$name" "$port" "$folder"
     RUNBOOK_DB_PORT=$port && export RUNBOOK_DB_PORT
     { postgres_facts && ask_postgres template1 "select 'closed', datname from pg_database where not datallowconn and oid >= 16384"; } |
-      awk -v port="$port" '{ print $0 "\t" port }'
+      while IFS='	' read -r kind value; do
+        # The folder of a tablespace may have other files, too.
+        for inner in "$value/PG_$version"_*; do [ "$kind" != files ] || [ ! -d "$inner" ] || value=$inner; done
+        tell "$kind" "$value" "$port"
+      done
+    look_strays "$folder"
   done
   ! command -v redis-cli > /dev/null || [ "$(ask_redis ping)" != PONG ] || tell redis
   if command -v mysqld > /dev/null || command -v mariadbd > /dev/null; then
@@ -75,10 +80,19 @@ look_native_servers() {
     folder=$(awk -F '\t' '$1 == "datadir" { print $2 }' "$scratch")
     tell server mysql '' '' '' "$folder"
     [ -n "$folder" ] || return 0
+    look_strays "$folder"
     tell files "$(readlink -f "$folder")"
     awk -F '\t' '$1 == "database" { print $1 "\t" $3 }' "$scratch"
-    echo "select distinct 'versioned', table_schema from information_schema.tables where table_type = 'SYSTEM VERSIONED'" | mysql_sql
+    echo "select distinct 'versioned', table_schema from information_schema.tables where table_type = 'SYSTEM VERSIONED';
+      select distinct 'floats', table_schema from information_schema.columns where data_type = 'float'
+        and table_schema not in ('mysql', 'sys', 'performance_schema', 'information_schema');
+      select 'plugin', name, dl from mysql.plugin" | mysql_sql
   fi
+}
+
+# Prints the archives and dumps that somebody has left in the folder of a server.
+look_strays() {
+  find "$1/" -maxdepth 2 -type f -regextype egrep -regex '.*\.(sql|dump|bak|tar|t?gz|xz|zst|zip|txt)' -printf 'stray\t%p\n' | head -n 5
 }
 
 ask_redis() (
@@ -91,7 +105,8 @@ ask_redis() (
 # The arguments are further such databases.
 look_open_files() {
   printf '%s\n' "$@" > "$scratch"
-  find /proc/[0-9]*/fd /proc/[0-9]*/exe -maxdepth 1 \( -lname '*.db' -o -lname '*.db3' -o -lname '*.sqlite*' \
+  find /proc/[0-9]*/fd /proc/[0-9]*/exe /proc/[0-9]*/cwd -maxdepth 1 \( -name cwd \( -lname '*/cache/*' -o -lname '*/tmp/*' \) \
+    -o -lname '*.db' -o -lname '*.db3' -o -lname '*.sqlite*' \
     -o -lname '*-wal' -o -lname '/dev/*' ! -lname /dev/null ! -lname '/dev/*random' ! -lname '/dev/pts/*' \
     ! -lname '/dev/shm/*' ! -lname /dev/zero -o -name exe \( ! -lname '/usr/*' -o -lname '/usr/local/*' \) \) \
     -printf '%p %l\n' 2> /dev/null | while read -r link path; do
@@ -100,6 +115,7 @@ look_open_files() {
     unit=$(grep -o '[^/]*\.service$' "/proc/${process%%/*}/cgroup" | tail -n 1)
     case $unit:$link:$path in
       :*) ;;
+      */cwd:*) tell works "$unit" "$path" ;;
       */exe:*) tell program "$unit" "$path" ;;
       *:/dev/*) tell device "$unit" "$path" ;;
       *) printf '%s\n' "${path%-wal}" >> "$scratch" ;;
@@ -131,8 +147,20 @@ list_modes() { find "$@" -xdev -type f -printf '%m %u:%g %p\n'; }
 
 local_diversions() { dpkg-divert --list | sed -n 's/^local diversion of \(.*\) to /\1 /p'; }
 
+describe_database() {
+  use_database "$1"
+  case $engine in
+    sqlite) getfacl -snpE "/$database" > "acl-$(unique_name "$1")" 2> /dev/null || : ;;
+    mysql) [ -e mysql-system.sql ] || mysql_dump --no-create-info --replace mysql servers func time_zone time_zone_name \
+      time_zone_leap_second time_zone_transition time_zone_transition_type --complete-insert --skip-add-locks \
+      --skip-disable-keys > mysql-system.sql ;;
+  esac
+}
+
+# Takes the lists of `save_backup`.
 describe_settings() (
   cd "$own/data" || exit
+  for_each_of -databases describe_database "$@"
   # These two keep their data in memory for up to an hour.
   systemctl kill --signal=USR1 mosquitto.service 2> /dev/null || :
   [ "$(ask_redis ping 2>&1)" != PONG ] || [ "$(ask_redis save)" = OK ] ||
@@ -149,8 +177,8 @@ describe_settings() (
   getcap -r /usr/bin /usr/sbin > capabilities 2> /dev/null || :
   dpkg-statoverride --list > overrides || :
   local_diversions > diversions
-  grep -lx manual /var/lib/dpkg/alternatives/* | while IFS= read -r file; do
-    echo "${file##*/} manual $(readlink "/etc/alternatives/${file##*/}")"
+  update-alternatives --get-selections | awk '$2 == "manual" || $3 ~ /^\/(opt|usr\/local)/' | while read -r name mode path; do
+    echo "$(sed -n 2p "/var/lib/dpkg/alternatives/$name") $name $mode $path"
   done > alternatives
   find /var/log /var/cache -maxdepth 2 -name journal -prune -o -name restic -prune -o \
     \( -type d -o -type f -name '*.log' ! -user root \) -printf '%y %m %u %g %p\n' > folders

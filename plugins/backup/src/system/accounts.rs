@@ -11,12 +11,13 @@ type Numbers<'p> = BTreeMap<&'p str, u32>;
 /// Returns the number of each saved account. It keeps its own, unless the new machine has that name or that number.
 fn assign<'p>(old: &Numbers<'p>, new: &Numbers<'_>) -> Numbers<'p> {
     let mut taken = BTreeSet::from_iter(old.values().chain(new.values()).copied());
+    // New numbers are far from the usual ones, which files without a user may have.
     // Several names for one number stay together.
     let mut moved = BTreeMap::from_iter(old.iter().filter_map(|(name, id)| Some((*id, *new.get(name)?))));
     let mut number = |name: &str, id: u32| match new.get(name) {
         Some(own) => *own,
         None => *moved.entry(id).or_insert_with(|| match new.values().any(|it| *it == id) {
-            true => (if id < 1000 { 500 } else { 1001 }..u32::MAX).find(|it| taken.insert(*it)).unwrap_or(id),
+            true => (if id < 1000 { 500 } else { 50_000 }..u32::MAX).find(|it| taken.insert(*it)).unwrap_or(id),
             false => id,
         }),
     };
@@ -70,7 +71,7 @@ mod tests {
         let first = assign(&old, &new);
         assert_eq!(
             first,
-            [("root", 0), ("toor", 0), ("mqtt", 500), ("sshd", 100), ("bob", 1002), ("eve", 1001)].into()
+            [("root", 0), ("toor", 0), ("mqtt", 500), ("sshd", 100), ("bob", 50_000), ("eve", 1001)].into()
         );
         new.extend(first.clone());
         assert_eq!(assign(&old, &new), first);

@@ -250,15 +250,18 @@ impl<'t> Transfer<'t> {
     pub(super) fn place(&self, target: &Target<'_>, changes: &str) -> Result<()> {
         let (old, mut job) = (&self.saved.profile, Job::default());
         let of_containers = Vec::from_iter(old.layout.of_containers.iter().flatten());
-        for folder in self.disks.iter().map(stage).chain([target.saved()]).chain(self.kept.clone()) {
-            let others = of_containers.iter().map(|it| literal(it)).chain(["*/overlay2".to_owned()]);
-            job = job.then("renumber_owners").args([changes, &folder]).args(others);
-        }
         for (item, file) in self.saved.items.iter().filter_map(|it| Some((it, it.name.strip_prefix("sqlite://")?))) {
             if !self.omits(file) {
                 let place = if goes_with_settings(file) { target.saved() + file } else { self.staged(file)[1].clone() };
-                job.add("stage_sqlite", [&item.place, &place]);
+                job.add("stage_sqlite", [&item.place, &place, &item.name]);
             }
+        }
+        if !job.is_empty() {
+            target.change("sqlite", "put the SQLite databases among their files", std::mem::take(&mut job))?;
+        }
+        for folder in self.disks.iter().map(stage).chain([target.saved()]).chain(self.kept.clone()) {
+            let others = of_containers.iter().map(|it| literal(it)).chain(["*/overlay2".to_owned()]);
+            job = job.then("renumber_owners").args([changes, &folder]).args(others);
         }
         for home in BTreeSet::from_iter(target.now.users.values().map(|it| &it.home)) {
             job.add("keep_login", [&self.staged(home)[1], home]);
@@ -275,7 +278,8 @@ impl<'t> Transfer<'t> {
         let job = self.disks.iter().fold(Job::default(), |job, disk| job.then("put_data").arg(&disk.point));
         let job = target.now.users.values().fold(job, |job, user| job.then("return_login").arg(&user.home));
         // Links and bind mounts lead there.
-        let aliases = self.servers().flat_map(|it| it.dumped.iter().filter(|path| **path != it.folder));
+        let aliases =
+            self.servers().flat_map(|it| it.dumped.iter().filter(|path| **path != it.folder && !path.contains("/PG_")));
         let job = job.then("make_missing_folders").args(aliases);
         target.change("data", "put the folders in place", job).map(drop)
     }
@@ -304,6 +308,12 @@ impl<'t> Transfer<'t> {
     pub(super) fn load_databases(&self, target: &Target<'_>) -> Result<()> {
         for server in &self.saved.profile.servers {
             let is_kept = self.is_kept(server);
+            if server.dumped.is_empty() && !is_kept && self.saved.dumps_of(server).next().is_some() {
+                warn!(
+                    "{} wasn't dumped that night. Only its users and its databases with rows come back, from earlier dumps. `accept` takes its files instead",
+                    server.folder
+                );
+            }
             let (version, Server { name, port, .. }) = (target.version_of(server), server);
             let (create, unit) = match server.is_postgres() {
                 true => {
@@ -319,7 +329,8 @@ impl<'t> Transfer<'t> {
                 }
             };
             for item in self.saved.dumps_of(server).filter(|it| !target.choices.omits(&it.name)) {
-                let start = Job::of("start_server", [&unit]);
+                let mut start = Job::of("start_server", [&unit]);
+                server.plugins.iter().for_each(|(name, library)| start.add("add_mysql_plugin", [name, library]));
                 let (job, verb, advice) = match is_kept {
                     true => (start, "open", "the old disk has this database, and `replace` loads its dump instead"),
                     false => (

@@ -163,13 +163,21 @@ impl Layout {
                 Protection::Unprotected.of("systemd-creds", "what it has encrypted only opens on this installation"),
             );
         }
-        for [link, target] in facts.rows("link").filter(|it| self.attached.contains(it[0])) {
+        lines.extend(
+            facts
+                .all("floats")
+                .map(|it| Protection::Waived.of(format!("{it}-floats"), "a dump rounds FLOAT to six digits")),
+        );
+        let strays = facts.all("stray").map(|it| join("/", it)).filter(|it| !self.saves(it));
+        lines.extend(strays.map(|it| Protection::Unprotected.of(it, "it's in the folder of a database server")));
+        let links = facts.rows("link").filter(|it| self.attached.contains(it[0]));
+        for [link, target] in BTreeSet::from_iter(links.chain(facts.rows("works"))) {
             let target = join(&parent(link), target);
             if is_among("/tmp/* /var/tmp/* /var/cache/* /var/log/* /boot/*", &target)
                 && !self.saves(&target)
                 && !self.exclude.contains(&target)
             {
-                lines.push(Protection::Unprotected.of(target, format!("{link} leads there")));
+                lines.push(Protection::Unprotected.of(target, format!("{link} uses it")));
             }
         }
         lines
@@ -265,7 +273,9 @@ mod tests {
 
     /// Returns what is unprotected.
     fn night(layout: &mut Layout, more: &str) -> String {
-        let host = format!("end\nmount|/|ext4|1|/|a|1 9 1 1\nentry|/etc|folder\nentry|/var/lib/dpkg|folder\n{more}");
+        let host = format!(
+            "end\nmissing|{CREDENTIALS}\nmount|/|ext4|1|/|a|1 9 1 1\nentry|/etc|folder\nentry|/var/lib/dpkg|folder\n{more}"
+        );
         let facts = Facts::parse(host.lines().map(|it| it.replace('|', "\t"))).unwrap();
         let lines = layout.renew(&facts, &Profile::default(), None);
         list(lines.iter().filter(|it| it.state == Protection::Unprotected).map(|it| &it.name))

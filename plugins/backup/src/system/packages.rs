@@ -121,7 +121,9 @@ pub(super) fn choose(target: &Target<'_>, old: &Profile) -> Result<Installation>
     );
 
     let mut job = Job::of("install_packages", install).then("write_sources").arg("/etc/apt").args(sources);
-    for (mark, names) in [("auto", automatic), ("hold", held)] {
+    let manual =
+        old.packages.iter().filter(|(name, it)| it.reason == Reason::Chosen && new.packages.contains_key(*name));
+    for (mark, names) in [("manual", manual.map(|it| it.0.clone()).collect()), ("auto", automatic), ("hold", held)] {
         job = job.then("mark_packages").arg(mark).args(names);
     }
     Ok(Installation { summary, job })

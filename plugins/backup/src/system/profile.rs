@@ -119,6 +119,8 @@ pub(super) struct Server {
     /// All folders with its data, if it has answered. Dumps take their place.
     pub(super) dumped: Vec<String>,
     pub(super) databases: Vec<String>,
+    /// The plugins of MariaDB or MySQL, each with its library.
+    pub(super) plugins: BTreeMap<String, String>,
 }
 
 impl Server {
@@ -137,7 +139,9 @@ impl Server {
         let own = |kind| facts.rows(kind).filter(|[_, its]| *its == row[3]).map(|[it, _]| it);
         let folder = join("/var/lib/mysql", &folder);
         let dumped = own("files").flat_map(|it| all_paths_of(facts, &join("/", it))).collect();
-        let server = Self { engine, version, name, port, folder, dumped, databases: Vec::new() };
+        let plugins =
+            facts.rows("plugin").filter(|_| engine == "mysql").map(|it: [_; 2]| it.map(str::to_owned).into()).collect();
+        let server = Self { engine, version, name, port, folder, dumped, plugins, databases: Vec::new() };
         Self {
             databases: own("database")
                 .filter(|name| !own("closed").any(|it| it == *name))

@@ -112,6 +112,12 @@ pub(crate) fn converge(wanted: Wanted) -> Result<SavedSystem> {
         warn!("include: there is no {path} here yet");
     }
     let mut profile = Profile::of(&facts);
+    for server in profile.servers.iter_mut().filter(|it| it.dumped.is_empty() && !it.is_postgres()) {
+        // Only a running one tells these.
+        if let Some(earlier) = before.servers.iter().find(|it| !it.is_postgres()) {
+            (server.folder, server.plugins) = (earlier.folder.clone(), earlier.plugins.clone());
+        }
+    }
     let mut lines = layout.renew(&facts, &profile, backups.folder());
     profile.layout = layout;
     ensure!(profile.layout.folders.contains("/etc"), "a system's backup needs /etc");
@@ -123,6 +129,10 @@ pub(crate) fn converge(wanted: Wanted) -> Result<SavedSystem> {
     if !input.stop_services.is_empty() {
         backups.release_at_end(&input.stop_services)?;
     }
+    // They write their files anew at each save.
+    let rewritten =
+        ledger.items.iter_mut().filter(|it| is_among("/var/lib/redis /var/lib/valkey /var/lib/mosquitto", it.0));
+    rewritten.for_each(|(_, it)| it.rewrites = u8::MAX);
     let items = list_items(&host, &input, &ledger, &before, &profile)?;
     ledger.add_night_after_rollbacks(&host, &items, &wanted.answers, &all, |night| backups.ledger(night))?;
 

@@ -97,6 +97,7 @@ impl Contents {
                 all.find(&night.id).iter().flat_map(|it| &it.paths).map(|it| Item::new(ItemKind::Path, it, it)),
             );
         }
+        items.sort_by_key(|it| it.kind);
         let is_system = night.host.starts_with(SYSTEM) && night.number(NUMBER_TAG) > 0;
         let system = if is_system { serde_json::from_str(&file("ledger.json")?.concat())? } else { Value::Null };
         Ok(Self { items, catalog: Value::Null, system })
