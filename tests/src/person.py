@@ -12,7 +12,7 @@ end = words.index("--")
 answers = dict(zip(words[:end:2], words[1:end:2], strict=True))
 pid, terminal = pty.fork()
 if pid == 0:
-    os.execvp(words[end + 1], words[end + 1:])
+    os.execvp(words[end + 1], words[end + 1 :])
 seen = b""
 while True:
     # A question that has no answer would wait for ever.
@@ -24,7 +24,9 @@ while True:
         break
     for question, answer in answers.items():
         if seen.lower().endswith(question.encode()):
-            while ("password" in question or "access_key)" in question) and termios.tcgetattr(terminal)[3] & termios.ECHO:
+            while ("password" in question or "access_key)" in question) and termios.tcgetattr(terminal)[
+                3
+            ] & termios.ECHO:
                 time.sleep(0.01)
             os.write(terminal, answer.encode() + b"\n")
             break

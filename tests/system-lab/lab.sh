@@ -1,6 +1,6 @@
+#!/bin/bash
 # Whole Debian servers, each with its own systemd, ssh.service and apt, in a network without a route out.
 # Source it in bash, as root in tests/chroot, with an empty folder in $LAB. Later shells can source it again.
-# shellcheck shell=bash
 
 : "${LAB:?}" "${RUNBOOK:?}"
 TESTS=$(realpath "${BASH_SOURCE[0]%/*}/..")

@@ -1,5 +1,6 @@
+#!/bin/bash
 # The lives of whole hosts. Source it after lab.sh, and call one of the last functions.
-# shellcheck shell=bash disable=SC2016,SC2119,SC2120 # Machines expand their scripts, and `expect` passes arguments.
+# shellcheck disable=SC2016,SC2119,SC2120 # Machines expand their scripts, and `expect` passes arguments.
 
 # shellcheck source=services.sh
 . "$TESTS/system-lab/services.sh"
@@ -118,6 +119,9 @@ surviving_disk() {
   expect 0 succeeded restore
   check new 4 mariadb
   on new 'mariadb -e "select * from shop.goods" | grep -x 42'
+  sed -i 's/:restic/:other/' "$LAB/book/hosts.toml"
+  expect 0 '' rb backup
+  on vault 'ls ~ann/other/snapshots/*'
 }
 
 # Each check of a night, a test restore and a recovery fails once.

@@ -1,6 +1,6 @@
+#!/bin/bash
 # Services as people set them up. `add_NAME` runs on the saved host, after `packages_of` are installed. `check_NAME` uses
 # real clients on `vault` against $ADDRESS, or looks at the machine $HOST. $MARK is in all data.
-# shellcheck shell=bash
 
 packages_of() {
   for service; do
@@ -65,8 +65,12 @@ add_mariadb() {
 }
 check_mariadb() { answers "$HOST" 'mariadb -h 127.0.0.1 -u shop -phush-shop -e "select * from shop.goods where convert_tz(now(), \"+0:00\", \"Berlin\")"'; }
 
-add_redis() { printf '%s\n' "set mark $MARK" 'config set requirepass "hush- a"' 'config rewrite' | redis-cli; }
-check_redis() { answers "$HOST" 'redis-cli -a "hush- a" get mark'; }
+add_redis() {
+  printf '%s\n' 'port 0' 'unixsocket /run/redis/own' 'requirepass "hush- a"' >> /etc/redis/redis.conf
+  systemctl restart redis-server
+  redis-cli -s /run/redis/own -a 'hush- a' set mark "$MARK"
+}
+check_redis() { answers "$HOST" 'redis-cli -s /run/redis/own -a "hush- a" get mark'; }
 
 add_mosquitto() {
   mosquitto_passwd -c -b /etc/mosquitto/users lamp hush-lamp

@@ -41,7 +41,7 @@ pub(super) fn judge(folder: &Path, evidence: &Evidence, verdict: &mut Verdict) -
             let address = one_line(&format!("{host}:{name}"));
             let (sign, word) = match state {
                 _ if name.is_empty() => {
-                    own.summary = one_line(text);
+                    own.summary = format!("{}, as of {}", one_line(text), verdict.ago(night.at));
                     continue;
                 }
                 "saved" => (FactState::Good, "is saved"),

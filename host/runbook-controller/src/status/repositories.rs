@@ -72,9 +72,14 @@ pub(super) async fn refresh(
 pub(crate) fn usual_inputs(folder: &Path) -> Result<Vec<(PathBuf, InputValues)>, ControllerError> {
     let evidence = Evidence::collect(folder, &mut Verdict::new(folder, clock::now_ms()))?;
     let keeps_any = evidence.runbooks.iter().any(|it| it.outline.keeps_backups);
+    // The inventory may have been edited since that run.
+    let inventory = crate::files::read_text(&folder.join(crate::recoveries::INVENTORY_FILE)).unwrap_or_default();
+    let answers = inventory.parse::<toml::Table>().unwrap_or_default().remove("answers");
+    let is_unanswered = |(name, _): &(String, String)| answers.as_ref().is_none_or(|it| it.get(name).is_none());
     let inputs = |runbook: &RunbookEvidence| {
+        let earlier = || Some(last_inputs(runbook)?.into_iter().filter(is_unanswered).collect());
         let job = runbook.jobs.iter().map(|it| &it.stored).find(|it| it.exec);
-        let given = job.map(|it| it.vars.clone()).or_else(|| last_inputs(runbook)).into_iter().flatten().collect();
+        let given = job.map(|it| it.vars.clone()).or_else(earlier).into_iter().flatten().collect();
         (
             folder.join(&runbook.file),
             InputValues { given, secrets: job.and_then(schedule::stored_secrets).unwrap_or_default() },

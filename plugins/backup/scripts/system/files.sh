@@ -235,8 +235,9 @@ apply_settings() {
       update-alternatives --set "$name" "$path"; } || echo "warning: $link led to $path"
   done < "$saved$own/data/alternatives"
   systemctl daemon-reload
-  for command in ldconfig locale-gen update-ca-certificates 'systemd-tmpfiles --create' /lib/systemd/systemd-sysctl; do
-    ! command -v "${command% *}" > /dev/null || $command > /dev/null 2>&1 || echo "warning: \`$command\` has failed"
+  for command in ldconfig locale-gen update-ca-certificates \
+    'systemd-tmpfiles --create --exclude-prefix=/srv --exclude-prefix=/home' /lib/systemd/systemd-sysctl; do
+    ! command -v "${command%% *}" > /dev/null || $command > /dev/null 2>&1 || echo "warning: \`$command\` has failed"
   done
 }
 

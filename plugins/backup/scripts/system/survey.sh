@@ -31,6 +31,11 @@ look_entries_of() {
       else kind=folder; fi
       printf 'entry\t%s\t%s\n' "$path" "$kind"
       [ "$kind" != link ] || tell link "$path" "$(readlink "$path")"
+      case $shares:$kind:$path in
+        *"<$path/"*) ;;
+        *:folder:/srv/* | *:folder:/opt/* | *:folder:/var/www)
+          find "$path" -xdev -maxdepth 2 \( -lname '/var/tmp/*' -o -lname '/var/cache/*' \) -printf 'works\t%p\t%l\n' || : ;;
+      esac
       case $shares:$folder in *"<$path/"* | *:/) set -- "$path/snapshots" ;;
         *) set -- "$path/snapshots" "$path"/*/snapshots "$path"/*/*/snapshots ;;
       esac
@@ -66,7 +71,8 @@ look_native_servers() {
   pg_lsclusters --no-header 2> /dev/null | while read -r version name port _ _ folder _; do
     tell server postgres "$version" "$name" "$port" "$folder"
     RUNBOOK_DB_PORT=$port && export RUNBOOK_DB_PORT
-    { postgres_facts && ask_postgres template1 "select 'closed', datname from pg_database where not datallowconn and oid >= 16384"; } |
+    { postgres_facts && ask_postgres template1 "select 'closed', datname from pg_database where not datallowconn and oid >= 16384
+      union all select 'slot', slot_name from pg_replication_slots where not temporary"; } |
       while IFS='	' read -r kind value; do
         # The folder of a tablespace may have other files, too.
         for inner in "$value/PG_$version"_*; do [ "$kind" != files ] || [ ! -d "$inner" ] || value=$inner; done
@@ -74,7 +80,7 @@ look_native_servers() {
       done
     look_strays "$folder"
   done
-  ! command -v redis-cli > /dev/null || [ "$(ask_redis ping)" != PONG ] || tell redis
+  [ "$(ask_redis ping)" != PONG ] || tell redis
   if command -v mysqld > /dev/null || command -v mariadbd > /dev/null; then
     mysql_facts > "$scratch" || :
     folder=$(awk -F '\t' '$1 == "datadir" { print $2 }' "$scratch")
@@ -95,9 +101,13 @@ look_strays() {
   find "$1/" -maxdepth 2 -type f -regextype egrep -regex '.*\.(sql|dump|bak|tar|t?gz|xz|zst|zip|txt)' -printf 'stray\t%p\n' | head -n 5
 }
 
+redis_setting_in_file() { sed -n "s/^$1 //p" /etc/redis/redis.conf | tail -n 1 | xargs; }
+
 ask_redis() (
-  password=$(sed -n 's/^requirepass //p' /etc/redis/redis.conf | tail -n 1 | xargs)
+  command -v redis-cli > /dev/null || exit 0
+  password=$(redis_setting_in_file requirepass) socket=$(redis_setting_in_file unixsocket) port=$(redis_setting_in_file port)
   [ -z "$password" ] || export REDISCLI_AUTH="$password"
+  if [ -S "$socket" ]; then set -- -s "$socket" "$@"; else set -- -p "${port:-6379}" "$@"; fi
   timeout 600 redis-cli "$@"
 )
 

@@ -158,6 +158,11 @@ impl Layout {
         lines.extend(facts.all("versioned").map(|it| {
             Protection::Unprotected.of(format!("{it}-history"), "a dump lacks the earlier rows of versioned tables")
         }));
+        lines.extend(
+            facts
+                .rows("slot")
+                .map(|[it]| Protection::Unprotected.of(format!("slot-{it}"), "a dump has no replication slots")),
+        );
         if self.attached.contains(CREDENTIALS) {
             lines.push(
                 Protection::Unprotected.of("systemd-creds", "what it has encrypted only opens on this installation"),

@@ -138,6 +138,14 @@ pub(crate) fn converge(wanted: Wanted) -> Result<SavedSystem> {
 
     let sizes = items.iter().filter_map(|it| Some(ledger.items.get(&it.name)?.measure.all.bytes));
     let bytes = sizes.fold(containers.bytes, u64::saturating_add);
+    // A server may only have a socket in a folder.
+    let (units, listeners) = (facts.units(), facts.listeners());
+    for (name, _) in
+        units.iter().filter(|(name, it)| it.get("SubState") == Some(&"running") && !listeners.contains_key(*name))
+    {
+        let why = gap(stem(name), &facts, &input, &profile).filter(|_| profile.units.contains_key(*name));
+        lines.extend(why.map(|why| Protection::Unprotected.of(stem(name), why)));
+    }
     let coverage = coverage::of_machine(&facts, bytes, lines, |service| gap(service, &facts, &input, &profile));
     for it in coverage.iter().filter(|it| it.state == Protection::Unprotected) {
         warn!("not saved: {} ({})", it.name, it.text);
@@ -145,8 +153,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<SavedSystem> {
     }
     let is_not_redone = |name: &&String| {
         name.starts_with('/') && profile.layout.leaves_out(name)
-            || facts.units().contains_key(name.as_str())
-            || facts.listeners().contains_key(name.as_str())
+            || units.contains_key(name.as_str())
+            || listeners.contains_key(name.as_str())
     };
     let by_hand = coverage.iter().filter(|it| it.state == Protection::Fragile).map(|it| &it.name).filter(is_not_redone);
     profile.gaps.extend(by_hand.filter(|it| !profile.units.contains_key(*it)).chain(&profile.layout.exclude).cloned());
@@ -285,12 +293,15 @@ fn gap(service: &str, facts: &Facts, input: &Save, profile: &Profile) -> Option<
         profile.layout.exclude.iter().any(|it| matches(it, &path))
             && facts.rows("entry").any(|[it]| file_name(it) == word && is_in(&path, it))
     });
+    let is_transient =
+        facts.units().iter().any(|(name, it)| stem(name) == service && it.get("UnitFileState") == Some(&"transient"));
     match service {
         _ if is_excluded && !is_dumped => Some("its data are excluded"),
         _ if input.stop_services.iter().any(|it| stem(it) == service) || is_dumped => None,
         _ if is_among("postgres* mysql mysqld mariadb*", service) && !service.contains("exporter") => {
             Some("root can't log in to dump it, so it needs `stop_services`")
         }
+        _ if is_transient => Some("its unit is only in memory"),
         "redis-server" if facts.has("redis") => None,
         _ if is_among("redis-server* valkey-server*", service) => {
             Some("it doesn't write its file for us, so it needs `stop_services`")
