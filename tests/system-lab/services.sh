@@ -63,7 +63,10 @@ add_mariadb() {
   mariadb -e "install soname 'auth_ed25519'; create role clerk; create user ed identified via ed25519 using password('a'); grant clerk to ed"
   mariadb -e "create database shop; create table shop.goods as select '$MARK' as text; grant all on shop.* to shop identified by 'hush-shop'"
 }
-check_mariadb() { answers "$HOST" 'mariadb -h 127.0.0.1 -u shop -phush-shop -e "select * from shop.goods where convert_tz(now(), \"+0:00\", \"Berlin\")"'; }
+check_mariadb() {
+  on "$HOST" 'systemctl daemon-reload; systemctl show -p Before var-lib-mysql.mount | grep local-fs.target'
+  answers "$HOST" 'mariadb -h 127.0.0.1 -u shop -phush-shop -e "select * from shop.goods where convert_tz(now(), \"+0:00\", \"Berlin\")"'
+}
 
 add_redis() {
   printf '%s\n' 'port 0' 'unixsocket /run/redis/own' 'requirepass "hush- a"' >> /etc/redis/redis.conf

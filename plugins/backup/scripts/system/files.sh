@@ -266,7 +266,12 @@ apply_modes() {
 # add_mount FIELD PLACE: copies the line of the saved /etc/fstab, so that it can't stop a boot, and mounts it.
 add_mount() {
   findmnt --fstab -M "$2" > /dev/null ||
-    FIELD=$1 awk '!/^[ \t]*#/ && $2 == ENVIRON["FIELD"] { if ($4 !~ /nofail/) $4 = ($4 == "" ? "" : $4 ",") "nofail"; print }' "$saved/etc/fstab" >> /etc/fstab
+    FIELD=$1 awk '!/^[ \t]*#/ && $2 == ENVIRON["FIELD"] {
+      # With nofail alone, services would not wait for it.
+      before = $4 ~ /_netdev/ || $3 ~ /nfs|cifs|smb|sshfs|ceph|gluster|davfs/ ? "remote-fs" : "local-fs"
+      if ($4 !~ /nofail/) $4 = ($4 == "" ? "" : $4 ",") "nofail,x-systemd.before=" before ".target"
+      print
+    }' "$saved/etc/fstab" >> /etc/fstab
   mkdir -p "$2"
   mountpoint -q "$2" || timeout 120 mount "$2" || fail "$2 can't be mounted. Mend that, or add it to \`without\`"
 }
