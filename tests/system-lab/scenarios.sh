@@ -2,7 +2,7 @@
 # The lives of whole hosts. Source it after lab.sh, and call one of the last functions.
 # shellcheck disable=SC2016,SC2119,SC2120 # Machines expand their scripts, and `expect` passes arguments.
 
-# shellcheck source=services.sh
+# shellcheck source=../system-lab/services.sh
 . "$TESTS/system-lab/services.sh"
 MARK=mark-$NET
 
