@@ -139,7 +139,7 @@ mishaps() {
   on nas 'systemctl enable meter; rm -r /opt/meter/data'
   expect 0 '' rb restore nas:/opt/meter --yes
   expect 0 '' rb restore /opt/meter/data/meter.db --yes
-  on nas 'setfacl -m u:ann:r /opt/meter/data/meter.db; echo nonsense > /etc/nginx/conf.d/bad.conf
+  on nas 'echo nonsense > /etc/nginx/conf.d/bad.conf
     printf "Match LocalAddress 198.19.0.4\n DenyUsers ann\n" >> /etc/ssh/sshd_config'
   check nas 3 program
   expect 0 '' rb backup
@@ -167,4 +167,31 @@ mishaps() {
   expect 0 succeeded restore --var 'without=["ssh"]'
   check new 4 nginx program cron
   on new 'seq 9999 | cmp - <(cat /srv/letters/*); ls /mnt/data/late; ! ls /mnt/data/old'
+}
+
+# Kills `nas`, and gives its disk to the fresh machine `new`, at /mnt/old.
+salvage_disk() {
+  mkdir -p "$LAB/new/disks/old"
+  on nas 'systemctl kill --signal=USR1 mosquitto || :; sleep 1'
+  off nas
+  unshare --mount sh -ec 'mount -t overlay overlay -o "lowerdir=$0/up:$(cat "$0/lower")" "$0/root"
+    cp -aT "$0/root" "$1"; cp -aT "$0/docker" "$1/var/lib/docker"; cp -a "$0"/disks/* "$1/mnt"' "$LAB/nas" "$LAB/new/disks/old"
+  destroy nas
+  install_machine new 4
+  printf '[hosts.nas]\naddress = "198.19.0.4"\nuser = "ann"\nbecome = "sudo"\n' > "$LAB/book/hosts.toml"
+}
+
+# There never was a backup, but the disk has survived.
+old_disk() {
+  local all=(nginx postgresql program cron stack) before
+  disk_state() { find "$LAB/new/disks/old" -printf '%p %s %C@\n' | cksum; }
+  build_home trixie "${all[@]}"
+  salvage_disk
+  before=$(disk_state)
+  expect 0 nginx rb inspect /mnt/old --to nas --answer services=restore
+  expect 0 succeeded rb exec nas-restore.toml --yes
+  check new 4 "${all[@]}"
+  restart new
+  check new 4 "${all[@]}"
+  [ "$(disk_state)" = "$before" ] || die 'the old disk was written to'
 }

@@ -324,6 +324,7 @@ prepare_sqlite() {
   read -r owner mode < "${1%/*}/about"
   chown "$owner" "$1"
   chmod "$mode" "$1"
+  [ ! -s "${1%/*}/acl" ] || setfacl --set-file="${1%/*}/acl" "$1" || echo "warning: $2 has lost its ACL"
   [ -d "${2%/*}/" ] || { mkdir -p "${2%/*}"; chown "$owner" "${2%/*}"; }
 }
 

@@ -1,6 +1,6 @@
 # Saves and checks SQLite files, with the host's sqlite3 or, without that, its Python.
 #
-# A database's folder has `dump`, which is a database itself, and `about`, with its owner and mode.
+# A database's folder has `dump`, which is a database itself, and `about`, with its owner and mode. It may have `acl`.
 # Functions in round brackets keep their variables to themselves.
 
 # Does what this file needs of the program sqlite3.
@@ -93,6 +93,7 @@ dump_sqlite() (
   sqlite_judge "$file" "$output"
   [ ! -e dump-wal ] || rm -f dump-wal dump-shm
   stat -L -c '%u:%g %a' "$file" > about
+  ! command -v getfacl > /dev/null || { getfacl -snpE "$file" > acl; [ -s acl ] || rm acl; }
   read -r owner mode < about
   chown "$owner" dump
   chmod "$mode" dump

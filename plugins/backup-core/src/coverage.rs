@@ -9,6 +9,9 @@ use crate::words::{list, size};
 /// The start of the name of a host's system backup.
 pub const SYSTEM: &str = "system_";
 
+/// The age from which the backup of a host, or of its containers, no longer stands in for a part of the other.
+pub const WEEK: i64 = 7 * 86_400;
+
 /// Listening services that keep nothing, and that many installations bring along.
 const STATELESS: &str = "avahi-daemon chrony* ntp* openntpd rpcbind rpc-statd cups-browsed exim4";
 

@@ -32,6 +32,35 @@ pub struct Key {
     pub name: String,
 }
 
+/// Declares an action's `Wanted`, with the inputs of a [`Key`] before its own.
+#[macro_export]
+macro_rules! wanted_with_key {
+    ($($own:tt)*) => {
+        /// What stands under `with`.
+        #[derive(Input)]
+        pub(crate) struct Wanted {
+            /// The restic repository, such as "/mnt/usb/restic", "sftp:nas:/srv/restic" or "rest:https://nas:8000/a".
+            repository: Text,
+            /// Password of the repository. Keep a copy of it somewhere else: without it, nobody can read the backup.
+            password: Text,
+            /// Additional environment variables for restic, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+            #[input(default)]
+            env: std::collections::BTreeMap<String, Text>,
+            /// Name of the backup, usually that of the host. restic stores it as the host name of the snapshots.
+            #[input(pattern = "^[A-Za-z0-9][A-Za-z0-9_.-]*$")]
+            name: String,
+            $($own)*
+        }
+
+        impl Wanted {
+            fn key(&self) -> $crate::repository::Key {
+                let (repository, password) = (self.repository.clone(), self.password.clone());
+                $crate::repository::Key { repository, password, env: self.env.clone(), name: self.name.clone() }
+            }
+        }
+    };
+}
+
 /// restic's summary of a snapshot that it has just made.
 #[derive(Debug)]
 pub struct BackupSummary {

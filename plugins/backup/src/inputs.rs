@@ -203,29 +203,6 @@ pub(crate) struct Prune {
     pub(crate) keep: String,
 }
 
-/// Declares `Wanted`, with the inputs that name the backup of a whole host, and these.
-macro_rules! wanted_system {
-    ($($fields:tt)*) => {
-        /// The `with` of the action.
-        #[derive(Input)]
-        pub(crate) struct Wanted {
-            /// The restic repository, as in `backup/save`.
-            repository: Text,
-            /// Password of the repository.
-            password: Text,
-            /// Additional environment variables for restic, as in `backup/save`.
-            #[input(default)]
-            env: std::collections::BTreeMap<String, Text>,
-            /// Name of the backup. "system_nas" goes with the containers that `compose/save` saves as "nas".
-            #[input(pattern = "^[A-Za-z0-9][A-Za-z0-9_.-]*$")]
-            name: String,
-            $($fields)*
-        }
-
-        crate::inputs::keys!(Wanted);
-    };
-}
-
 impl Save {
     /// Returns the inputs of a night without any items.
     pub(crate) fn of(Key { repository, password, env, name }: Key) -> Self {
@@ -261,7 +238,5 @@ macro_rules! keys {
         }
     )* };
 }
-
-pub(crate) use {keys, wanted_system};
 
 keys!(Look, Save, Restore, Prove, Prune);

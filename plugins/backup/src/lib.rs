@@ -40,6 +40,7 @@ runbook_sdk::plugin! {
         "lost-claims" => claims::lost::claims;
         "finish-claims" => claims::finish::converge;
         "save-system" => system::save::converge;
+        "save-disk" => system::disk::converge;
         "restore-system" => system::restore::converge;
         "start-system" => system::start::converge;
         "prove-system" => system::prove::converge;

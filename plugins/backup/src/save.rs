@@ -120,6 +120,10 @@ pub(crate) fn store(backups: &Backups<'_>, all: &Snapshots, input: &Save, night:
         backups.report_suspect(&alarms)?;
         ensure!(is_judged, "{}", ledger.explain(&alarms));
     }
+    if let Some(why) = lines.iter().find_map(|line| line.strip_prefix("stale: ")) {
+        backups.report_suspect(&[why.to_owned()])?;
+        fail!("{why}, so the backup lacks its newest data. The rest is saved");
+    }
     let size = parts.iter().map(|part| part.size).sum();
     Ok(Some(Saved { snapshot: id.clone(), time: String::new(), size, added: *added, parts }))
 }
@@ -168,7 +172,10 @@ fn save(
         true => (SAVE_SYSTEM, call(&input.name, "save_system_too").then("save_backup")),
         false => (SAVE, call(&input.name, "save_backup")),
     };
-    let mut job = job.args([&input.create.to_string(), "{ledger}", "{options}"]);
+    // A sandbox doesn't see the host's temporary files.
+    let files =
+        if backups.site.sandbox.is_some() { ["/run/ledger", "/run/options"] } else { ["{ledger}", "{options}"] };
+    let mut job = job.arg(input.create.to_string()).args(files);
     let lists = [
         ("-paths", &input.paths),
         ("-exclude", &input.exclude),
@@ -187,8 +194,15 @@ fn save(
     let scan = ledger.scan_option().filter(|_| !all.0.is_empty()).map(|option| format!("{option}\n"));
     let options =
         scan.into_iter().chain(options.into_iter().map(|it| it + "\n")).chain(tags.map(|tag| format!("--tag={tag}\n")));
-    let command = backups.site.change_command(kit, &[job])?.follow().temporary_file("ledger", stored);
-    let command = command.temporary_file("options", String::from_iter(options));
+    let mut command = backups.site.change_command(kit, &[job])?.follow();
+    for (file, text) in files.into_iter().zip([stored, String::from_iter(options)]) {
+        let Some(enter) = &backups.site.sandbox else {
+            command = command.temporary_file(file.trim_matches(['{', '}']), text);
+            continue;
+        };
+        let write = backups.site.machine.cmd(enter).args(["sh", "-c", "cat > \"$0\"", file]).stdin(text).privileged();
+        write.change(format!("write {file} there")).harmless().repeats().run()?;
+    }
     let results =
         backups.site.batch(summary, command, 1).with(|change| change.repeats().alters([backups.facet()])).run()?;
     let Some(ended) = results.and_then(|mut all| all.pop()) else { return Ok(None) };

@@ -5,6 +5,7 @@
 
 mod accounts;
 mod data;
+pub(crate) mod disk;
 mod layout;
 mod packages;
 mod profile;

@@ -7,6 +7,7 @@ pub(crate) use runbook_backup_core::snapshots::{
     CATCHES_UP_TAG, CHANGES_TAG, INCOMPLETE_TAG, QUIET_TAG, Snapshot, Snapshots, changes_host,
 };
 pub(crate) use runbook_backup_core::time::now as seconds_now;
+pub(crate) use runbook_backup_core::wanted_with_key;
 use runbook_backup_core::{STACK_LIST, proof};
 use runbook_sdk::prelude::*;
 
@@ -25,36 +26,6 @@ pub(crate) const PART_TAG: &str = "compose-part";
 
 /// The start of a tag of a night's changes, which names a container whose files couldn't be caught up on.
 pub(crate) const TORN_TAG: &str = "torn=";
-
-/// Declares an action's `Wanted`, with the inputs of a [`Key`] before its own.
-macro_rules! wanted_with_key {
-    ($($own:tt)*) => {
-        /// What stands under `with`.
-        #[derive(Input)]
-        pub(crate) struct Wanted {
-            /// The restic repository, such as "/mnt/usb/restic", "sftp:nas:/srv/restic" or "rest:https://nas:8000/a".
-            repository: Text,
-            /// Password of the repository. Keep a copy of it somewhere else: without it, nobody can read the backup.
-            password: Text,
-            /// Additional environment variables for restic, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
-            #[input(default)]
-            env: std::collections::BTreeMap<String, Text>,
-            /// Name of the backup, usually that of the host. restic stores it as the host name of the snapshots.
-            #[input(pattern = "^[A-Za-z0-9][A-Za-z0-9_.-]*$")]
-            name: String,
-            $($own)*
-        }
-
-        impl Wanted {
-            fn key(&self) -> $crate::repository::Key {
-                let (repository, password) = (self.repository.clone(), self.password.clone());
-                $crate::repository::Key { repository, password, env: self.env.clone(), name: self.name.clone() }
-            }
-        }
-    };
-}
-
-pub(crate) use wanted_with_key;
 
 pub(crate) fn has_catalog(snapshot: &Snapshot) -> bool {
     TAGS.iter().all(|tag| snapshot.has_tag(tag))

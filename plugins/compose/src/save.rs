@@ -191,7 +191,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
     }
     let waived =
         left_out_lines(picture.catalog.left_out.iter().filter(|it| [SYSTEM, EXCLUDED, EXCEPTED].contains(&&*it.why)));
-    let has_system = snapshots.0.iter().any(|it| it.host.strip_prefix(coverage::SYSTEM) == Some(name));
+    let has_system =
+        snapshots.0.iter().any(|it| it.host.strip_prefix(coverage::SYSTEM) == Some(name) && it.age() < coverage::WEEK);
     let coverage = if has_system { Vec::new() } else { account(&host, &picture.catalog, repository.folder())? };
     let stacks = picture.catalog.stacks.into_iter().filter(|it| it.as_of.is_none()).map(|stack| stack.name).collect();
     Ok(Saved { snapshot: made.id, stacks, added: made.added, not_saved, waived, coverage })

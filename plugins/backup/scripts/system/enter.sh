@@ -10,5 +10,9 @@ fi
 network=--net
 [ "$2" != online ] || network=--ipc
 shift 2
+# Of the environment, it only gets the key of a repository.
+for name in $(env | sed -n 's/^\([A-Za-z_][A-Za-z0-9_]*\)=.*/\1/p'); do
+  case $name in RESTIC_REPOSITORY | RESTIC_PASSWORD | PATH) ;; *) unset "$name" ;; esac
+done
 exec nsenter --target "$pid" --mount --pid --uts --ipc --cgroup --root --wd "$network" \
-  env -i HOME=/root PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin "$@"
+  env HOME=/root PATH=/run/runbook-programs:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin "$@"

@@ -96,12 +96,14 @@ list_owners() {
     set -- "$@" , "$test" "${number%:*}" -fprint0 "$lists/$change"
   done
   find "$folder" -xdev "$@" \)
-  xargs -0r getcap < "$lists/all" > "$lists/capabilities" 2> /dev/null || :
-  xargs -0r getfacl -snpE < "$lists/all" 2> /dev/null | awk -F : -v OFS=: -v changes="$changes" '
+  # The packages are installed by now, so these programs are here if the saved host had them.
+  { ! command -v getcap >&2 || xargs -0r getcap < "$lists/all"; } > "$lists/capabilities"
+  { ! command -v getfacl >&2 || xargs -0r getfacl -snpE < "$lists/all"; } > "$lists/saved-acls"
+  awk -F : -v OFS=: -v changes="$changes" '
     BEGIN { for (i = split(changes, all, " "); i > 0; i--) { split(all[i], it, ":"); new[it[1], it[2]] = it[3] } }
     /^# (owner|group)/ { next }
     /^[a-z]/ && ($(NF - 2), $(NF - 1)) in new { $(NF - 1) = new[$(NF - 2), $(NF - 1)] }
-    { print }' > "$lists/acls"
+    { print }' "$lists/saved-acls" > "$lists/acls"
 }
 
 # overlay_tree FROM TO ASIDE: moves the entries of a folder into another, each in one step. What they replace is kept.

@@ -31,7 +31,12 @@ release_units() {
 # A later look finds those that fail.
 start_units() { [ $# = 0 ] || { systemctl reset-failed; timeout 600 systemctl start "$@"; } > /dev/null 2>&1 || :; }
 
-disable_units() { for unit; do systemctl disable "$unit" > /dev/null 2>&1 || :; done; }
+disable_units() {
+  for unit; do
+    systemctl disable "$unit" > /dev/null 2>&1 || :
+    [ "$(systemctl is-enabled "$unit" 2>&1)" != enabled ] || fail "$unit can't be disabled"
+  done
+}
 
 enable_units() { [ $# = 0 ] || systemctl enable "$@"; }
 
@@ -98,13 +103,11 @@ load_dump() {
   [ ! -e "$saved$own/data/mysql-system.sql" ] || mysql_sql --database=mysql < "$saved$own/data/mysql-system.sql"
 }
 
-# stage_sqlite FOLDER FILE ADDRESS
+# stage_sqlite FOLDER FILE
 stage_sqlite() {
   prepare_sqlite "$saved$1/dump" "$2"
   rm -f "$2-wal" "$2-shm" "$2-journal"
   cp -p "$saved$1/dump" "$2"
-  acl=$saved$own/data/acl-$(unique_name "$3")
-  [ ! -s "$acl" ] || setfacl --set-file="$acl" "$2"
 }
 
 # After `choose_settings`, prepares both sides of a change of the ways in: NAME
@@ -152,9 +155,13 @@ restart_ssh() {
 
 # Prints those of some addresses at which the saved host still answers with its key.
 look_old_host() {
-  cut -d ' ' -f 2 "$saved"/etc/ssh/ssh_host_*.pub > "$scratch" || return 0
+  ls "$saved"/etc/ssh/ssh_host_*.pub > /dev/null || return 0
+  command -v ssh-keyscan > /dev/null || fail "install openssh-client, so that this machine can look for the saved host"
+  cut -d ' ' -f 2 "$saved"/etc/ssh/ssh_host_*.pub > "$scratch"
   for port in 22 $(cat "$saved"/etc/ssh/sshd_config "$saved"/etc/ssh/sshd_config.d/* | awk '$1 == "Port" { print $2 }'); do
-    [ $# = 0 ] || ssh-keyscan -T 3 -p "$port" "$@" | grep -Ff "$scratch" | awk '{ print "alive\t" $1 }'
+    # It ends with 1 if nobody answers.
+    ssh-keyscan -T 3 -p "$port" "$@" > "$scratch.keys" || [ $? = 1 ]
+    grep -Ff "$scratch" "$scratch.keys" | awk '{ print "alive\t" $1 }'
   done
 }
 

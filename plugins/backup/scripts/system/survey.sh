@@ -50,8 +50,11 @@ look_unpackaged() {
   [ -d /var/lib/dpkg/info ] || return 0
   {
     find /var/lib/dpkg/info /var/lib/dpkg/diversions \( -name '*.list' -o -name diversions \) -printf 'list %Ts %p\n'
-    TZ=UTC0 find_in /usr "$@" -- -xdev ! -lname '/etc/alternatives/*' -printf '%y %Ts %p\n'
+    TZ=UTC0 find_in /usr "$@" -- -xdev -ignore_readdir_race ! -lname '/etc/alternatives/*' -printf '%y %Ts %p\n'
+    echo end
   } | awk '
+    $1 == "end" { is_whole = 1; next }
+    END { exit !is_whole }
     $1 == "list" {
       while ((getline path < $3) > 0) {
         if (path ~ /^\/(s?bin|lib)/) path = "/usr" path
@@ -142,7 +145,7 @@ look_open_files() {
 look_missing() { for path; do exists "$path" || tell missing "$path"; done; }
 
 look_docker_folder() {
-  [ -z "$(docker ps -aq; docker volume ls -q)" ] && kind=idle_docker || kind=docker_root
+  objects=$(docker ps -aq && docker volume ls -q) && [ -z "$objects" ] && kind=idle_docker || kind=docker_root
   docker info -f "$kind	{{.DockerRootDir}}" | grep / || :
 }
 
@@ -159,22 +162,33 @@ local_diversions() { dpkg-divert --list | sed -n 's/^local diversion of \(.*\) t
 
 describe_database() {
   use_database "$1"
-  case $engine in
-    sqlite) getfacl -snpE "/$database" > "acl-$(unique_name "$1")" 2> /dev/null || : ;;
-    mysql) [ -e mysql-system.sql ] || mysql_dump --no-create-info --replace mysql servers func time_zone time_zone_name \
-      time_zone_leap_second time_zone_transition time_zone_transition_type --complete-insert --skip-add-locks \
-      --skip-disable-keys > mysql-system.sql ;;
-  esac
+  [ "$engine" != mysql ] || [ -e mysql-system.sql ] || mysql_dump --no-create-info --replace mysql servers func time_zone \
+    time_zone_name time_zone_leap_second time_zone_transition time_zone_transition_type --complete-insert \
+    --skip-add-locks --skip-disable-keys > mysql-system.sql
+}
+
+# Mosquitto and Redis keep their data in memory for up to an hour.
+flush_services() {
+  [ "$(ask_redis ping 2>&1)" != PONG ] || [ "$(ask_redis save)" = OK ] || echo "stale: Redis can't write its file"
+  systemctl is-active --quiet mosquitto.service 2> /dev/null || return 0
+  file=$(cat /etc/mosquitto/mosquitto.conf /etc/mosquitto/conf.d/*.conf 2> /dev/null | awk '
+    BEGIN { it["persistence_file"] = "mosquitto.db" }
+    { it[$1] = $2 }
+    END { if (it["persistence"] == "true") print it["persistence_location"] "/" it["persistence_file"] }')
+  before=$(stat -c %y "$file" 2>&1) || :
+  systemctl kill --signal=USR1 mosquitto.service
+  for _ in $(seq 600); do
+    [ -n "$file" ] && [ "$(stat -c %y "$file" 2>&1)" = "$before" ] || return 0
+    sleep 0.1
+  done
+  echo "stale: Mosquitto doesn't write $file"
 }
 
 # Takes the lists of `save_backup`.
 describe_settings() (
   cd "$own/data" || exit
   for_each_of -databases describe_database "$@"
-  # These two keep their data in memory for up to an hour.
-  systemctl kill --signal=USR1 mosquitto.service 2> /dev/null || :
-  [ "$(ask_redis ping 2>&1)" != PONG ] || [ "$(ask_redis save)" = OK ] ||
-    echo "warning: Redis can't write its file now, so the backup has its last one"
+  flush_services
   [ -d /var/lib/dpkg/info ] || exit 0
   { dpkg-query -Wf '${Conffiles}\n' | awk '$2 ~ /^[0-9a-f]+$/ { print $2 "  " $1 }'; cat /var/lib/ucf/hashfile || :; } |
     md5sum -c > "$scratch.sums" 2> /dev/null || grep -q OK "$scratch.sums"
@@ -184,8 +198,8 @@ describe_settings() (
     exists "/etc/systemd/system/${link#*-enabled/}" || printf '%s\n' "/etc/systemd/system/${link#*-enabled/}"
   done >> removed
   list_modes /etc /usr/bin /usr/sbin > modes
-  getcap -r /usr/bin /usr/sbin > capabilities 2> /dev/null || :
-  dpkg-statoverride --list > overrides || :
+  { ! command -v getcap > /dev/null || getcap -r /usr/bin /usr/sbin; } > capabilities
+  dpkg-statoverride --list > overrides || [ $? = 1 ]
   local_diversions > diversions
   update-alternatives --get-selections | awk '$2 == "manual" || $3 ~ /^\/(opt|usr\/local)/' | while read -r name mode path; do
     echo "$(sed -n 2p "/var/lib/dpkg/alternatives/$name") $name $mode $path"
@@ -194,6 +208,8 @@ describe_settings() (
     \( -type d -o -type f -name '*.log' ! -user root \) -printf '%y %m %u %g %p\n' > folders
   pg_lsclusters --no-header 2> /dev/null | while read -r _ _ port _ _ folder _; do
     container=$no_container
-    [ ! -d "$folder" ] || postgres_list_config "$folder" | sed 's/^folder //' | tar -C "$folder" --no-recursion -T - -cf - > "config-$port.tar"
+    [ -d "$folder" ] || continue
+    postgres_list_config "$folder" > "$scratch.config"
+    sed 's/^folder //' "$scratch.config" | tar -C "$folder" --no-recursion -T - -cf - > "config-$port.tar"
   done
 )

@@ -253,7 +253,7 @@ impl<'t> Transfer<'t> {
         for (item, file) in self.saved.items.iter().filter_map(|it| Some((it, it.name.strip_prefix("sqlite://")?))) {
             if !self.omits(file) {
                 let place = if goes_with_settings(file) { target.saved() + file } else { self.staged(file)[1].clone() };
-                job.add("stage_sqlite", [&item.place, &place, &item.name]);
+                job.add("stage_sqlite", [&item.place, &place]);
             }
         }
         if !job.is_empty() {

@@ -3,14 +3,12 @@
 use runbook_backup_core::jobs::{Job, Site};
 use runbook_backup_core::machine::{is_among, stem};
 use runbook_backup_core::proof::{Finding, Findings, Proof};
-use runbook_backup_core::repository::Key;
 use runbook_backup_core::words::list;
 use runbook_sdk::prelude::*;
 
 use super::data::{SavedHost, Transfer};
 use super::start::{is_firewall, is_timer, start};
 use super::target::{Choices, Target};
-use crate::inputs::wanted_system;
 use crate::prove::try_all;
 use crate::repository::Backups;
 use crate::shell::REBUILD;
@@ -18,15 +16,21 @@ use crate::shell::REBUILD;
 /// The room that the throw-away machine needs for its packages.
 const ROOM_OF_A_SYSTEM: u64 = 4_000_000_000;
 
+/// The exit code of `start_machine` for a fault that may pass.
+const INSTALLATION_FAILED: i32 = 75;
+
+/// The word in `data_only` for all units and packages.
+const MACHINE: &str = "machine";
+
 /// The units that need the kernel, a clock or the internet.
 const NEEDS_A_MACHINE: &str = "nfs* rpc* fsidd wg-quick@* tailscaled zerotier-one netbird cloudflared openvpn* chrony* \
     ntp* libvirt* nut-* apcupsd";
 
-wanted_system! {
+runbook_backup_core::wanted_with_key! {
     /// The backup to restore, such as "2026-12-24" or a snapshot's ID. If empty, the newest one.
     #[input(default = "")]
     night: String,
-    /// Units and packages that can't work there, such as without the internet. Only their files are checked.
+    /// Units and packages that can't work there, such as without the internet, or "machine" for all. Only their files are checked.
     #[input(default = [])]
     data_only: Vec<String>,
     /// A folder with room for the machine. Folders that don't fit are only read.
@@ -81,6 +85,9 @@ fn test(backups: &Backups<'_>, wanted: &Wanted, saved: &SavedHost) -> Result<Opt
     if !old.is_rebuildable || !host.now.is_rebuildable {
         return files_only("only Debian, Ubuntu and Raspberry Pi OS are installed again");
     }
+    if wanted.data_only.iter().any(|it| it == MACHINE) {
+        return files_only("`data_only` says so");
+    }
     let free: u64 =
         host.site.lines(Job::of("look_room", [&*wanted.scratch, &folder]))?.concat().parse().unwrap_or_default();
     let Some(large) = too_large(saved, free - free / 10) else {
@@ -94,6 +101,10 @@ fn test(backups: &Backups<'_>, wanted: &Wanted, saved: &SavedHost) -> Result<Opt
     let job = Job::of("start_machine", [&folder, &host.now.release.code_name, &old.host_name]);
     let summary = format!("restore {name} of {} into a throw-away machine", saved.night.said());
     let Some(results) = change(&summary, job)?.run()? else { return Ok(None) };
+    if let Some(why) = results.iter().filter(|it| it.code == INSTALLATION_FAILED).find_map(|it| it.failure()) {
+        let why = format!("{why}\nIf no machine can be installed here, add \"{MACHINE}\" to `data_only`");
+        return Ok(Some(vec![("the whole system".to_owned(), Finding::Skipped(why))]));
+    }
     if let Some(why) = results.iter().find_map(|it| it.failure()) {
         return files_only(&format!("no throw-away machine starts here ({})", why.lines().last().unwrap_or_default()));
     }

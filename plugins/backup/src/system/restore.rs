@@ -3,7 +3,6 @@
 use runbook_backup_core::coverage::SYSTEM;
 use runbook_backup_core::jobs::Job;
 use runbook_backup_core::machine::{is_among, stem};
-use runbook_backup_core::repository::Key;
 use runbook_backup_core::words::list;
 use runbook_sdk::prelude::*;
 
@@ -12,7 +11,6 @@ use super::data::{SavedHost, Transfer};
 use super::profile::Profile;
 use super::target::{Choices, IDENTITIES, Target};
 use super::{packages, settings, start};
-use crate::inputs::wanted_system;
 use crate::repository::Backups;
 
 /// The services that containers rely on, and that have no data in theirs.
@@ -21,7 +19,7 @@ const EARLY: &str = "docker containerd mosquitto redis* valkey* dnsmasq unbound 
 /// The last phase of this action.
 pub(super) const RESTORED: &str = "restored";
 
-wanted_system! {
+runbook_backup_core::wanted_with_key! {
     /// The backup to restore, such as "2026-12-24" or a snapshot's ID. If empty, the newest one.
     #[input(default = "")]
     night: String,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use runbook_backup_core::coverage::{self, Covered, Protection, SYSTEM};
+use runbook_backup_core::coverage::{self, Covered, Protection, SYSTEM, WEEK};
 use runbook_backup_core::jobs::{Ended, Job, Site};
 use runbook_backup_core::ledger::{Answers, Item, Ledger, Record};
 use runbook_backup_core::loss::Verdict;
@@ -16,7 +16,7 @@ use runbook_sdk::prelude::*;
 
 use super::layout::{ATTACHED, INNER, Layout, PARENTS};
 use super::profile::{Profile, SystemNight};
-use crate::inputs::{Save, wanted_system};
+use crate::inputs::Save;
 use crate::items::{self, Volumes};
 use crate::repository::{Backups, is_own, seconds_now};
 use crate::save::{self, Night, check};
@@ -29,13 +29,10 @@ const GENERATED: &str = "/usr/local /usr/src/linux-* /usr/lib/modules /usr/lib/l
 /// Databases that can't be dumped here, and whose files tear while they run.
 const UNDUMPED: &str = "mongod* influx* elasticsearch opensearch clickhouse* unifi";
 
-/// The age from which the backup of the containers no longer stands in for their files.
-const WEEK: i64 = 7 * 86_400;
-
 /// The most vanished folders that are looked for under as many new names.
 const MOST_RENAMED: usize = 8;
 
-wanted_system! {
+runbook_backup_core::wanted_with_key! {
     /// Further disks and folders to save, each as PATH or HOST:PATH. The repository remembers them.
     #[input(default = [])]
     include: Vec<String>,
@@ -62,10 +59,37 @@ pub(crate) struct SavedSystem {
 
 pub(crate) fn converge(wanted: Wanted) -> Result<SavedSystem> {
     let machine = Machine::target("host")?;
-    let (mut backups, began, name) = (Backups::new(&machine, wanted.key(), &[]), seconds_now(), &wanted.name);
+    let (mut backups, began) = (Backups::new(&machine, wanted.key(), &[]), seconds_now());
     let host = Site { env: backups.key.env.clone(), ..Site::even_in_a_plan(&machine, SAVE_SYSTEM)?.0 };
     backups.repository.site.reads.clone_from(&host.reads);
 
+    let Some(saved) = night(&backups, &host, &wanted, |_| {})? else { return Ok(SavedSystem::default()) };
+    backups.receipt(&saved.snapshot, &began.to_string()).map(|()| saved)
+}
+
+impl Wanted {
+    pub(super) fn of(Key { repository, password, env, name }: Key, include: Vec<String>, exclude: Vec<String>) -> Self {
+        Self {
+            repository,
+            password,
+            env,
+            name,
+            include,
+            exclude,
+            stop_services: Vec::new(),
+            answers: Answers::default(),
+        }
+    }
+}
+
+/// Makes the snapshot, with what `amend` adds to the profile. Returns `None` in a plan.
+pub(super) fn night(
+    backups: &Backups<'_>,
+    host: &Site<'_>,
+    wanted: &Wanted,
+    amend: impl FnOnce(&mut Profile),
+) -> Result<Option<SavedSystem>> {
+    let (machine, name) = (host.machine, &wanted.name);
     let of_containers = name.strip_prefix(SYSTEM).unwrap_or(name);
     let looks = [
         backups.list_job().arg(of_containers),
@@ -87,7 +111,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<SavedSystem> {
     let read = |night: &_| {
         cached(&last, night)
             .and_then(|it| SystemNight::parse(it).ok())
-            .map_or_else(|| SystemNight::read(&backups, night), Ok)
+            .map_or_else(|| SystemNight::read(backups, night), Ok)
     };
     let (mut ledger, before) = match Ledger::last_readable(&nights, read)? {
         (Some((night, SystemNight { mut ledger, profile })), unread) => {
@@ -98,13 +122,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<SavedSystem> {
     };
 
     let mut layout = before.layout.clone();
-    take_answers(&mut layout, &wanted, &machine.name())?;
-    let containers = containers(&backups, &all, of_containers, &catalog)?;
+    take_answers(&mut layout, wanted, &machine.name())?;
+    let containers = containers(backups, &all, of_containers, &catalog)?;
     layout.of_containers = containers.as_ref().map(|it| it.paths.clone());
     let containers = containers.unwrap_or_default();
     layout.exclude.extend(containers.excluded.into_iter().filter(|it| !layout.include.contains(it)));
 
-    let facts = survey(&host, found, &layout, &ledger)?;
+    let facts = survey(host, found, &layout, &ledger)?;
     if let Some(path) =
         layout.include.difference(&before.layout.include).find(|it| facts.all("missing").any(|gone| gone == *it))
     {
@@ -125,7 +149,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<SavedSystem> {
         lines.push(Protection::Waived.of("packages", "only the folders of this kind of system are saved"));
     }
 
-    let input = Save { create: is_new, ..inputs(&wanted, &profile)? };
+    let input = Save { create: is_new, ..inputs(wanted, &profile)? };
     if !input.stop_services.is_empty() {
         backups.release_at_end(&input.stop_services)?;
     }
@@ -133,8 +157,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<SavedSystem> {
     let rewritten =
         ledger.items.iter_mut().filter(|it| is_among("/var/lib/redis /var/lib/valkey /var/lib/mosquitto", it.0));
     rewritten.for_each(|(_, it)| it.rewrites = u8::MAX);
-    let items = list_items(&host, &input, &ledger, &before, &profile)?;
-    ledger.add_night_after_rollbacks(&host, &items, &wanted.answers, &all, |night| backups.ledger(night))?;
+    let items = list_items(host, &input, &ledger, &before, &profile)?;
+    ledger.add_night_after_rollbacks(host, &items, &wanted.answers, &all, |night| backups.ledger(night))?;
 
     let sizes = items.iter().filter_map(|it| Some(ledger.items.get(&it.name)?.measure.all.bytes));
     let bytes = sizes.fold(containers.bytes, u64::saturating_add);
@@ -159,6 +183,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<SavedSystem> {
     let by_hand = coverage.iter().filter(|it| it.state == Protection::Fragile).map(|it| &it.name).filter(is_not_redone);
     profile.gaps.extend(by_hand.filter(|it| !profile.units.contains_key(*it)).chain(&profile.layout.exclude).cloned());
 
+    amend(&mut profile);
     let tonight = SystemNight { ledger, profile };
     let night = Night {
         is_whole_host: true,
@@ -172,9 +197,11 @@ pub(crate) fn converge(wanted: Wanted) -> Result<SavedSystem> {
             .chain(exclusions_of(&tonight.profile.layout))
             .collect(),
     };
-    let Some(saved) = save::store(&backups, &all, &input, night)? else { return Ok(SavedSystem::default()) };
-    backups.receipt(&saved.snapshot, &began.to_string())?;
-    Ok(SavedSystem { snapshot: saved.snapshot, added: saved.added, coverage })
+    Ok(save::store(backups, &all, &input, night)?.map(|it| SavedSystem {
+        snapshot: it.snapshot,
+        added: it.added,
+        coverage,
+    }))
 }
 
 /// Returns the rest of a note on the host, if its first line names this night.

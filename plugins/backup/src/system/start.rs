@@ -96,7 +96,7 @@ pub(super) fn start(
         return Ok(BTreeMap::new());
     }
     let summary = format!("start the {what}: {}", list(units.keys()));
-    if target.prepare(&target.site, &summary, job.then("note_phase").arg(what))?.is_none() {
+    if !target.change_again(&summary, job.then("note_phase").arg(what))? {
         return Ok(BTreeMap::new());
     }
 

@@ -66,7 +66,7 @@ impl<'a> Target<'a> {
         sandbox: Option<&str>,
     ) -> Result<Self> {
         let site = |network: &str| Site {
-            sandbox: sandbox.map(|it| ["sh", "-c", ENTER, "enter", it, network].map(str::to_owned).into()),
+            sandbox: sandbox.map(|it| enter(it, network)),
             // A plan goes by the machine as it is today.
             reads: vec!["elsewhere".to_owned()],
             ..Site::new(machine, REBUILD)
@@ -126,6 +126,13 @@ impl<'a> Target<'a> {
         Ok(ended.map(|ended| output(ended, summary)).transpose()?.is_some())
     }
 
+    /// Changes the installation in a way that may be needed more than once. Returns false if it's only planned.
+    pub(super) fn change_again(&self, summary: &str, job: Job) -> Result<bool> {
+        let batch = self.site.long_change(summary, REBUILD, &[self.job(job)])?;
+        if self.is_sandbox() { batch } else { batch.again_after_a_crash().with(|it| it.undo_by_hand(BY_HAND)) }
+            .run_all()
+    }
+
     /// Returns the version that a PostgreSQL cluster has here.
     pub(super) fn version_of(&self, server: &Server) -> String {
         let all = self.now.packages.keys().filter_map(|it| it.strip_prefix("postgresql-")?.parse::<u32>().ok());
@@ -138,6 +145,11 @@ impl<'a> Target<'a> {
         let cluster = old.servers.iter().find(|it| name == format!("postgresql@{}-{}.service", it.version, it.name));
         cluster.map_or_else(|| name.to_owned(), |it| format!("postgresql@{}-{}.service", self.version_of(it), it.name))
     }
+}
+
+/// Returns the command that enters the throw-away machine in a folder, "online" or "offline".
+pub(super) fn enter(folder: &str, network: &str) -> Vec<String> {
+    ["sh", "-c", ENTER, "enter", folder, network].map(str::to_owned).into()
 }
 
 fn output(ended: Ended, summary: &str) -> Result<Vec<String>> {
