@@ -142,6 +142,7 @@ fn what_cannot_be_judged_is_no_pass() {
 /// Actions that no case uses, and why. Whoever adds an action adds a case for it, or has a reason that stands here.
 const WITHOUT: &[(&str, &str)] = &[
     ("backup/save-system", ON_REAL_MACHINES),
+    ("backup/save-disk", ON_REAL_MACHINES),
     ("backup/restore-system", ON_REAL_MACHINES),
     ("backup/start-system", ON_REAL_MACHINES),
     ("backup/prove-system", ON_REAL_MACHINES),

@@ -348,6 +348,9 @@ fn an_incremental_archive_is_not_taken_for_a_whole_one() {
     inspect(&home, "/mnt/b", &[]).ok();
     exec(&home, "night-prove.toml").ok();
     home.sh(&format!("cd /; sleep 1; touch srv/wiki/large; {}; rm -r srv/wiki", night("$(date +%F)")));
+    exec(&home, "night-prove.toml").ok();
+    exec(&home, "night-restore.toml").ok();
+    assert_eq!(home.sh("ls /srv/wiki; rm -r /srv/wiki /mnt/b/night-$(date -d yesterday +%F).tar"), "large\npage");
     for file in ["night-prove.toml", "night-restore.toml"] {
         exec(&home, file).code(1).stderr_has("is incremental, and lacks files such as /srv/wiki/page");
     }
@@ -381,4 +384,39 @@ fn archives_that_are_named_for_their_weekdays_are_one_series() {
     home.sh("rm -r /srv/wiki");
     exec(&home, "night-restore.toml").ok();
     assert_eq!(home.sh("cat /srv/wiki/page"), "Fri");
+}
+
+#[test]
+fn a_plain_folder_is_only_read_and_none_of_its_links_is_followed() {
+    let home = home();
+    home.sh("mkdir /outside /mnt/b/srv; echo secret > /outside/x; ln -s /outside /srv/app/way; cp -a /srv/app /srv/wiki /mnt/b/srv");
+    let (had, times) = (state(&home), || home.sh("stat -c '%X %Z' /mnt/b/srv/wiki/page"));
+    home.sh("rm -r /srv/app /srv/wiki; touch -a -d 2020-01-01 /mnt/b/srv/wiki/page");
+    let before = times();
+    inspect(&home, "/mnt/b", &["--into", "/srv/app=/mnt/b/new"]).ok().stdout_has("the backup itself is there");
+    inspect(&home, "/mnt/b", &["--into", "/srv/app/way/x=/opt/x"]).code(1).stderr_has("the backup has no");
+    inspect(&home, "/mnt/b", &[]).ok();
+    exec(&home, "b-restore.toml").ok();
+    exec(&home, "b-prove.toml").ok();
+    assert_eq!((state(&home), times()), (had, before));
+
+    // As on a share that doesn't trust root.
+    let weak = "#!/bin/sh\nexec setpriv --bounding-set -dac_override,-dac_read_search /usr/bin/tar \"$@\"\n";
+    home.lab.host("h1").machine().put("/usr/local/bin/tar", weak, 0o755);
+    home.sh("rm -r /srv/wiki; chmod 0 /mnt/b/srv/wiki/large");
+    exec(&home, "b-restore.toml").ok().stderr_has("can't be read: ./srv/wiki/large");
+    assert_eq!(home.sh("ls /srv/wiki"), "page");
+    exec(&home, "b-prove.toml").code(1);
+}
+
+#[test]
+fn the_folder_above_a_repository_and_our_own_backups_lead_to_the_right_command() {
+    let home = home();
+    home.sh(&format!(
+        "mkdir -p /var/lib/runbook-backup/nas; RESTIC_PASSWORD='{PASSWORD}' restic -r /srv/repo backup --tag runbook /var/lib/runbook-backup\n\
+         cp -a /srv/repo /mnt/b"
+    ));
+    inspect(&home, "/mnt/b", &[]).code(1).stderr_has("/repo: a repository");
+    home.env.write("password", format!("{PASSWORD} \n"));
+    inspect(&home, "/mnt/b/repo", &["--password-file", "password"]).code(1).stderr_has("runbook recover");
 }

@@ -42,3 +42,8 @@ fn random_hosts_come_back() {
     let own = [0, 6, 7, 12, 15][seed() % 5];
     soak_seeds().unwrap_or(own..own + 1).for_each(|seed| play(&format!("random_host {seed}")));
 }
+
+#[test]
+fn a_server_comes_back_from_its_old_disk() {
+    play("old_disk");
+}

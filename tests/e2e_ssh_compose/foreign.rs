@@ -33,6 +33,7 @@ fn recover(house: &House, had: &str, inspect: &[&str], name: &str) -> Outcome {
     let text = std::fs::read_to_string(house.env.work().join(&restore)).expect("it was written");
     assert!(!text.contains("hush-") && text.lines().count() < 150, "{text}");
     run(house, &["plan", &restore]).ok();
+    run(house, &["ready", &restore]).nowhere("would fail").stdout_has("the last backup is");
     assert_eq!(new.sudo("ls -A /srv; find /var/lib -maxdepth 1 -name runbook-foreign; docker volume ls -q"), "");
 
     run(house, &["exec", &restore]).ok();
@@ -110,7 +111,8 @@ fn a_dump_of_mysql_with_its_compose_file_in_git_and_a_volume_that_was_never_save
 
     let unasked = run(&house, &["exec", "old-restore.toml"]);
     assert!(unasked.code != Some(0) && nas.sudo("docker ps -q").is_empty(), "{unasked}");
-    house.env.at_a_terminal(&["exec", "--abandon", "old-restore.toml"], &[("to continue] ", "empty")]).ok();
+    house.env.at_a_terminal(&inspect, &[("answer: ", "empty")]).ok();
+    run(&house, &["exec", "--abandon", "old-restore.toml"]).ok().stderr_has("wiki_uploads");
     assert_eq!(nas.sudo(ROWS), had);
     run(&house, &["exec", "old-prove.toml"]).ok();
 }

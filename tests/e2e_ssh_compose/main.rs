@@ -32,3 +32,4 @@ mod sheet;
 mod situations;
 mod sops;
 mod stored;
+mod strangers;

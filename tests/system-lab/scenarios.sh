@@ -188,8 +188,12 @@ old_disk() {
   build_home trixie "${all[@]}"
   salvage_disk
   before=$(disk_state)
-  expect 0 nginx rb inspect /mnt/old --to nas --answer services=restore
-  expect 0 succeeded rb exec nas-restore.toml --yes
+  expect 0 "also ran meter, nginx" rb inspect /mnt/old --to nas
+  expect 0 "next: runbook exec" rb inspect /mnt/old --to nas --answer services=restore
+  # No registry has this image.
+  expect 1 web rb exec nas-restore.toml --yes
+  on new 'tar -C /bin -c busybox | docker import - web:1'
+  expect 0 succeeded rb resume --yes
   check new 4 "${all[@]}"
   restart new
   check new 4 "${all[@]}"

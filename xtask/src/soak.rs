@@ -56,7 +56,7 @@ const KUBEADM: [&str; 3] = [
 /// Runs one soak, and returns true if it has found nothing.
 type Soak = fn(&Request) -> bool;
 
-const SOAKS: [(&str, Soak); 16] = [
+const SOAKS: [(&str, Soak); 17] = [
     ("evenings", evenings),
     ("plans", plans),
     ("random", random),
@@ -65,6 +65,7 @@ const SOAKS: [(&str, Soak); 16] = [
     ("lives", lives),
     ("year", year),
     ("systems", systems),
+    ("strangers", strangers),
     ("power", power),
     ("dqlite", dqlite),
     ("etcd", etcd),
@@ -159,6 +160,11 @@ fn lives(request: &Request) -> bool {
 fn systems(request: &Request) -> bool {
     let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_backup", "systems::random"];
     program() && seeded(&test, request, 1)
+}
+
+fn strangers(request: &Request) -> bool {
+    let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_compose", "strangers::"];
+    program() && seeded(&test, request, 10)
 }
 
 fn year(_: &Request) -> bool {

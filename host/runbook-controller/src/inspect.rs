@@ -51,6 +51,8 @@ pub struct InspectRequest {
     pub compose: Vec<String>,
     /// Other places for paths in the backup.
     pub into: Vec<(String, String)>,
+    /// The answers to questions, by their IDs.
+    pub answers: Vec<(String, String)>,
 }
 
 /// How far an inspection has got.
@@ -94,6 +96,26 @@ pub struct Finding {
     pub advice: String,
 }
 
+/// A possible answer.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Choice {
+    /// The answer itself.
+    pub answer: String,
+    /// Its effect.
+    pub means: String,
+}
+
+/// Something that the backup leaves open.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Question {
+    /// Its name for `--answer`.
+    pub id: String,
+    /// The finding.
+    pub text: String,
+    /// The likeliest answer comes first.
+    pub choices: Vec<Choice>,
+}
+
 /// The outputs of the plugin's action.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Findings {
@@ -111,6 +133,8 @@ pub struct Findings {
     pub found: Vec<Finding>,
     /// The parts that are missing or doubtful.
     pub lacks: Vec<Finding>,
+    /// The open questions. The written runbooks fail while there are any.
+    pub questions: Vec<Question>,
     #[serde(skip_serializing)]
     name: String,
     #[serde(skip_serializing)]
@@ -191,6 +215,12 @@ impl Inspection {
         self.request.host = Some(name);
     }
 
+    /// Adds an answer for the next attempt.
+    pub fn answer(&mut self, id: &str, answer: String) {
+        self.request.answers.retain(|it| it.0 != id);
+        self.request.answers.push((id.to_owned(), answer));
+    }
+
     /// Sets the password for the next attempt.
     pub fn use_password(&mut self, password: String, frontend: &Frontend) {
         self.access.use_password(password, frontend);
@@ -202,14 +232,16 @@ impl Inspection {
     }
 
     async fn session(&self, frontend: &Frontend) -> Result<Session, ControllerError> {
-        let InspectRequest { host, snapshot, compose, into, .. } = &self.request;
+        let InspectRequest { host, snapshot, compose, into, answers, .. } = &self.request;
         let text = |text: &Option<String>| render::literal(text.as_deref().unwrap_or_default());
-        let into: Table = into.iter().map(|(from, to)| (from.clone(), render::literal(to))).collect();
+        let pairs =
+            |all: &[(String, String)]| Table::from_iter(all.iter().map(|(key, it)| (key.clone(), render::literal(it))));
         let with = table([
             ("name", text(host)),
             ("snapshot", text(snapshot)),
             ("compose", Value::Array(compose.iter().map(|folder| render::literal(folder)).collect())),
-            ("into", into.into()),
+            ("into", pairs(into).into()),
+            ("answers", pairs(answers).into()),
             ("databases", self.access.databases.clone().into()),
         ]);
         let head = Head { name: "inspect", description: "Look into a backup", machine: &self.reader, is_inline: true };
@@ -256,7 +288,10 @@ impl Inspection {
             let name = format!("{}-{kind}", findings.name);
             let head = Head { name: &name, description, machine: &self.target, is_inline: has_inventory };
             let file = format!("{name}.toml");
-            set_aside.extend(replace(&file, &render(&head, &self.access, findings))?);
+            set_aside.extend(replace(
+                &file,
+                &(render(&head, &self.access, findings) + &render::answers(&self.request.answers)),
+            )?);
             Ok::<_, ControllerError>(file)
         };
         let restore = write("restore", "Restore a backup of another tool, and start its stacks", render::restore)?;

@@ -20,6 +20,7 @@ pub mod ledger;
 pub mod loss;
 pub mod machine;
 pub mod measure;
+pub mod order;
 pub mod paths;
 pub mod proof;
 pub mod repository;

@@ -171,6 +171,25 @@ create_container() {
   post_to_docker "/containers/create?name=$1" "$scratch.request"
 }
 
+# adopt_container NAME IMAGE FOLDER BINDS CHANGES: the same from Docker's own records. Each further bind ends with a comma,
+# and each change to the host's settings begins with one.
+adopt_container() {
+  docker image inspect -- "$2" > /dev/null 2>&1 || pull_image "$2" '' ''
+  config=$(sed -n 's/},"Image":"sha256:.*/}/; s/^[^\n]*,"Config":{"Hostname"/{"Hostname"/p' "$3/config.v2.json")
+  host_config=$(sed 's/^{"Binds":null/{"Binds":[]/' "$3/hostconfig.json")
+  rest=${host_config#'{"Binds":['} binds=$4
+  [ -n "$config" ] && [ "$rest" != "$host_config" ] || fail "Docker's records in $3 have an unknown form"
+  case $rest in ]*) binds=${binds%,} ;; esac
+  printf '%s\n{"Binds":[%s\n' "$config" "$binds$rest" > "$scratch.settings"
+  create_container "$1" "$scratch.settings" "\"AttachStdin\":false${5:+,\"Hostname\":\"\",\"ExposedPorts\":null}" "\"AutoRemove\":false$5"
+}
+
+# Takes the arguments of `connect_network`, for a container that may be in that network without them.
+rejoin_network() {
+  docker network disconnect "$1" "$2" 2> /dev/null || :
+  connect_network "$@"
+}
+
 # ask_docker FILE: sends a request to Docker's API, which cancels it if our side is closed before the answer.
 # shellcheck disable=SC2094 # The first half only waits for the answer.
 ask_docker() {

@@ -61,6 +61,40 @@ impl Host {
         self.facts.iter().filter_map(move |line| line.strip_prefix(kind)?.strip_prefix(' '))
     }
 
+    /// Says what it lacks for a container, each with its remedy. The texts continue the container's name.
+    pub(crate) fn lacks(
+        &self,
+        devices: &[String],
+        needs_gpu: bool,
+        published: &[(String, String)],
+        edit: &str,
+    ) -> Vec<String> {
+        let mut all = Vec::new();
+        for device in devices.iter().filter(|it| crate::paths::is_usable(it) && !self.has("device", it)) {
+            all.push(format!("needs the device {device}. Plug it in, or {edit}"));
+        }
+        if needs_gpu && !self.has("gpu", "nvidia") {
+            all.push(format!("needs an NVIDIA card. Install its driver and nvidia-container-toolkit, or {edit}"));
+        }
+        for (address, port) in published {
+            let is_foreign =
+                address.parse::<std::net::Ipv4Addr>().is_ok_and(|it| !it.is_unspecified() && !it.is_loopback());
+            if is_foreign && self.all("address").next().is_some() && !self.has("address", address) {
+                all.push(format!("listens at {address}. Give this machine that address, or {edit}"));
+            } else if self.is_taken(address, port) {
+                let remedy = match port.split('/').next().unwrap_or_default() {
+                    "53" => {
+                        "On Ubuntu, set DNSStubListener=no in /etc/systemd/resolved.conf, and restart systemd-resolved"
+                            .to_owned()
+                    }
+                    number => format!("Stop the program that `ss -lntup sport = :{number}` shows"),
+                };
+                all.push(format!("needs the port {port}, which is in use. {remedy}, or {edit}"));
+            }
+        }
+        all
+    }
+
     /// True if nothing can listen on a port, such as "53/udp", at an address. An empty one stands for all.
     pub(crate) fn is_taken(&self, address: &str, port: &str) -> bool {
         let wanted = address.parse::<IpAddr>().ok().filter(|it| !it.is_unspecified());

@@ -7,6 +7,7 @@
 //! All commands are functions of the shell libraries here and in the backup core, which runs them side by side.
 //! They keep whatever may be secret on the host, so none of it reaches the plugin or the journal.
 
+mod adopt;
 mod backups;
 mod catalog;
 mod databases;
@@ -21,6 +22,7 @@ mod jobs;
 mod look;
 mod names;
 mod ports;
+mod prepare;
 mod project;
 mod prove;
 mod prune;
@@ -39,6 +41,8 @@ runbook_sdk::plugin! {
     actions: {
         "up" => up::converge;
         "down" => down::converge;
+        "prepare" => prepare::converge;
+        "adopt" => adopt::converge;
         "save" => save::converge;
         "backups" => backups::converge;
         "restore" => restore::converge;

@@ -1,6 +1,7 @@
 # Reads the backup at $BACKUP_REPOSITORY, with $BACKUP_PASSWORD and $BACKUP_KEY. Nothing here writes to it or locks it.
 # shellcheck disable=SC2154 # begin.sh sets $private, $summary_awk and $securetar_py.
 repository=${BACKUP_REPOSITORY:-}
+archive_ending='\.(tar|t[gbx]z|tbz2|tzst)([^/]*\.(gz|zst|xz|bz2|gpg|pgp|age))?'
 
 # Runs a command of a pipeline, and notes if it fails.
 noted() { "$@" || : > "$private/failed"; }
@@ -13,7 +14,22 @@ key_file() {
 
 run_restic() {
   need restic restic
-  RESTIC_REPOSITORY=$repository RESTIC_PASSWORD=${BACKUP_PASSWORD:-} restic --no-lock "$@"
+  # restic trims a password that it reads from a file.
+  password=$(printf '%s\n' "${BACKUP_PASSWORD:-}" | sed 's/^[[:space:]]*//; s/[[:space:]]*$//')
+  [ "$password" = "${BACKUP_PASSWORD:-}" ] || restic_with_password --no-cache cat config > /dev/null 2>&1 || password=$BACKUP_PASSWORD
+  restic_with_password "$@"
+}
+
+restic_with_password() { RESTIC_REPOSITORY=$repository RESTIC_PASSWORD=$password restic --no-lock "$@"; }
+
+# Runs a program with a read-only view of a backup on this host.
+without_writing() {
+  # shellcheck disable=SC2016 # The inner shell expands them.
+  view='mount --rbind "$0" "$0" && mount -o remount,bind,ro "$0" && cd "$PWD" && exec "$@"'
+  if [ -d "$repository" ] && unshare -m sh -c "$view" "$repository" true 2> /dev/null; then
+    set -- unshare -m sh -c "$view" "$repository" "$@"
+  fi
+  "$@"
 }
 
 # borg's cache and its notes on repositories go into the private folder. It would repair the index of a repository
@@ -25,12 +41,7 @@ run_borg() (
   export BORG_RSH="${BORG_RSH:-ssh -o BatchMode=yes}"
   if [ -n "${BACKUP_KEY:-}" ]; then BORG_KEY_FILE=$(key_file) && export BORG_KEY_FILE; fi
   if [ -d ~/.config/borg/keys ]; then export BORG_KEYS_DIR=~/.config/borg/keys; fi
-  set -- borg --bypass-lock --umask 022 "$@"
-  # shellcheck disable=SC2016 # The inner shell expands them.
-  if [ -d "$repository" ] && unshare -m mount --bind -o ro "$repository" "$repository" 2> /dev/null; then
-    set -- unshare -m sh -c 'mount --bind -o ro "$0" "$0" && exec "$@"' "$repository" "$@"
-  fi
-  exec "$@"
+  without_writing borg --bypass-lock --umask 022 "$@"
 )
 
 find_tool() {
@@ -46,21 +57,23 @@ find_tool() {
   else echo tar; fi
 }
 
-# Prints the tool, and then its list of snapshots.
+# Prints the tool, and then its list of snapshots. With an argument, that has the plain folders, too.
 look_catalog() {
   tool=$(find_tool)
   echo "$tool"
   case $tool in
     restic) run_restic --no-cache snapshots --json ;;
     borg) run_borg list --json --format '{hostname}' ;;
-    tar) list_archives ;;
+    tar) if [ $# = 0 ] || [ ! -d "$repository" ]; then list_archives 2; else list_archives 3; list_folders; fi ;;
   esac
 }
 
+# list_archives DEPTH
 list_archives() {
   tar --version | grep -q 'GNU tar' || { echo "missing package: tar" >&2; exit 127; }
-  if [ -d "$repository" ]; then set -- -maxdepth 2 \( -iname '*.tar*' -o -iname '*.t[gbx]z*' -o -iname '*.tzst*' \); fi
-  find -H "$repository" "$@" -type f -printf '%s %T@ %P\n' > "$private/archives"
+  if [ -d "$repository" ]; then set -- -maxdepth "$1" -regextype egrep -iregex ".*$archive_ending"; else set --; fi
+  # The listing of the plain folders names those that can't be read.
+  without_writing find -H "$repository" "$@" -type f -printf '%s %T@ %P\n' > "$private/archives" || [ "${2:-}" = 3 ]
   while read -r bytes time name; do
     printf 'archive %s %s %s\n' "$bytes" "${time%.*}" "$name"
     case $repository/$name in *.tar | *.tar/) describe_home_assistant "$repository${name:+/$name}" ;; esac
@@ -73,11 +86,44 @@ describe_home_assistant() {
   printf 'about %s\n' "$(tar -xOf "$1" --no-anchored backup.json 2> /dev/null | head -c 1000000 | tr -d '\r\n')"
 }
 
-# look_use TOOL SNAPSHOT MEMBER IS_PROTECTED: chooses the snapshot for the following calls. The last two are for the
-# archives inside a backup of Home Assistant.
+# look_use TOOL SNAPSHOT MEMBER IS_PROTECTED OTHER...: chooses the snapshot for the following calls. The third and fourth
+# are for the archives inside a backup of Home Assistant. The others are the archives that an increment builds on, the
+# oldest first, or the entries of a plain folder that are snapshots of their own.
 look_use() {
   tool=$1 snapshot=$2 member=$3 is_protected=$4 archive=$repository${2:+/$2}
+  shift 4
+  for other; do printf '%s\n' "$other"; done > "$private/others"
   [ "$tool" != tar ] || open_archive
+}
+
+# for_each_increment cat|tac COMMAND...: runs it for each archive that makes up the snapshot.
+for_each_increment() (
+  order=$1
+  shift
+  [ -s "$private/others" ] || { "$@"; exit; }
+  printf '%s\n' "$snapshot" | cat "$private/others" - | "$order" | while IFS= read -r increment; do
+    archive=$repository/$increment
+    { open_archive && "$@"; } < /dev/null || exit
+  done
+)
+
+# Makes one listing of those of a chain, the newest first. It has an earlier file only if the newest archive names it.
+join_increments() {
+  [ -s "$private/others" ] || { cat; return; }
+  awk -v archives="$(wc -l < "$private/others")" '
+    /^block [0-9]+: \*\* Block of NULs/ { ended++; next }
+    /^N / && !ended { wanted[path substr($0, 3)] }
+    !match($0, /^block [^ ]+ +[^ ]+ +[^ ]+ +[^ ]+ +[^ ]+ +[^ ]+ +/) { next }
+    { path = substr($0, RLENGTH + 1) }
+    $3 ~ /^[lh]/ { sub(/ (->|link to) .*/, "", path) }
+    !ended || path in wanted { print; delete wanted[path] }
+    { plain = "/" path; gsub(/\/(\.?\/)+/, "/", plain) }
+    $3 ~ /^[lh]/ && plain in folders { print "escapes", path }
+    { while (sub(/\/[^\/]*$/, "", plain) && !(plain in folders)) folders[plain] }
+    END {
+      for (path in wanted) if (omitted++ < 1000) { sub(/^\.?\//, "", path); print "omits /" path }
+      if (ended > archives) print "block 0: ** Block of NULs **"
+    }'
 }
 
 first_bytes() { od -An -tx1 -N 8 "$1" | tr -d ' \n'; }
@@ -161,13 +207,14 @@ run_tar() {
   esac
 }
 
-# Prints a summary of the snapshot's files.
+# look_tree PATH...: prints a summary of the snapshot's files, which has these paths at any depth.
 look_tree() {
   case $tool in
     restic) noted run_restic --no-cache ls --long "$snapshot" ;;
-    borg) noted run_borg list --format '{mode} {size} {isomtime} {path}{NL}' "::$snapshot" ;;
-    tar) run_tar --list --full-time --incremental --verbose ;;
-  esac | awk -v tool="$tool" "$summary_awk"
+    borg) noted run_borg list --format '{mode} {size} {isomtime} {path}{extra}{NL}' "::$snapshot" ;;
+    tar) noted for_each_increment tac run_tar --list --full-time --incremental --verbose | join_increments ;;
+    tree) noted list_tree ;;
+  esac | WANTED=$(printf '%s\n' "$@") awk -v tool="$tool" "$summary_awk"
   all_went_well
 }
 
@@ -187,6 +234,7 @@ selection() {
 unpack() {
   folder=$1
   shift
+  [ "$tool" != tree ] || { copy_tree "$@"; return; }
   selection "$@" > "$private/selection"
   set --
   while IFS= read -r line; do set -- "$@" "$line"; done < "$private/selection"
@@ -195,7 +243,7 @@ unpack() {
       if restic restore --help | grep -e --sparse > /dev/null; then set -- "$@" --sparse; fi
       run_restic --cache-dir "${restic_cache:-$private/cache}" restore "$snapshot" --target "$folder" --quiet "$@" ;;
     borg) (cd "$folder" && run_borg extract --numeric-ids "::$snapshot" "$@") ;;
-    tar) unpack_archive "$@" ;;
+    tar) for_each_increment cat unpack_archive "$@" ;;
   esac
 }
 
@@ -204,14 +252,16 @@ read_snapshot() {
   case $tool in
     restic) run_restic --no-cache dump "$snapshot" / ;;
     borg) run_borg extract --dry-run "::$snapshot" ;;
-    tar) run_tar --list --no-seek; all_went_well || fail "the archive can't be read" ;;
+    tree) pack_tree / | cat; [ ! -s "$private/unread" ] || fail "$(head -n 3 "$private/unread")" ;;
+    tar) for_each_increment cat run_tar --list --no-seek; all_went_well || fail "the archive can't be read" ;;
   esac > /dev/null
 }
 
 # tar doesn't notice an archive that ends between two members.
 unpack_archive() {
+  if [ -s "$private/others" ]; then set -- --incremental -- "$@"; else set -- -- "$@"; fi
   run_tar --extract --directory "$folder" --same-owner --same-permissions --xattrs --xattrs-include='*' --acls \
-    --no-wildcards --no-unquote -- "$@" | tail -n 1 > "$private/last"
+    --no-wildcards --no-unquote "$@" | tail -n 1 > "$private/last"
   all_went_well || fail "the archive can't be unpacked"
   grep -q 'Block of NULs' "$private/last" || fail "the archive is cut short"
 }
@@ -222,45 +272,19 @@ check_inside() {
     fail "$2 is behind a symbolic link in the backup"
 }
 
-# look_texts PATH...: prints small files of the snapshot, each as a line with its path and its own lines, indented.
-look_texts() {
-  rm -rf "$private/texts"
-  mkdir "$private/texts"
-  unpack "$private/texts" "$@"
-  for path; do
-    check_inside "$private/texts" "$path"
-    [ -L "$private/texts$path" ] || print_text "$private/texts$path" "$path"
-  done
-}
-
-# The text isn't encoded, so that runbook can hide the backup's own password in it. Without its NULs, UTF-16 is legible.
-print_text() {
-  [ -f "$1" ] || return 0
-  printf 'file %s\n' "$2"
-  head -c 262144 "$1" | tr -d '\0' | awk '{ print " " $0 }'
-}
-
-# look_host_texts FOLDER...: prints the Compose files and variables in folders of this host, in the same way.
-look_host_texts() {
-  for folder; do [ -d "$folder" ] || fail "there is no folder $folder on this host"; done
-  find -H "$@" -maxdepth 3 \( -name '*compose*.y*ml' -o -name .env \) | while IFS= read -r file; do
-    print_text "$file" "$file"
-  done
-}
-
 print_file() {
   case $tool in
     restic) run_restic --no-cache dump "$snapshot" "$1" ;;
     borg) run_borg extract --stdout "::$snapshot" "pp:${1#/}" ;;
-    tar) run_tar --extract --to-stdout --no-wildcards --no-unquote -- "$1" ".$1" "${1#/}" ;;
+    tree) check_inside "$archive" "$1/x"; without_writing cat "$archive$1" ;;
+    tar) rm -f "$private/found"; for_each_increment tac print_member "$1" ;;
   esac
 }
 
-# look_dump_kind PATH: prints what the beginning of a file says about the database that it's from.
-look_dump_kind() {
-  print_file "$1" 2> /dev/null | head -c 1000000 > "$private/dump"
-  rm -f "$private/failed" # The reader was cut off.
-  echo "$(dump_kind "$private/dump") $1"
+print_member() {
+  [ ! -e "$private/found" ] || return 0
+  run_tar --extract --to-stdout --no-wildcards --no-unquote -- "$1" ".$1" "${1#/}"
+  ! grep -q '^block [0-9]*: [^*]' "$private/tar" || : > "$private/found"
 }
 
 look_docker() {
@@ -272,6 +296,7 @@ look_is_there() {
   case $1 in
     restic) if [ -d "$repository" ]; then ls "$repository/snapshots/$2"; else run_restic --no-cache cat snapshot "$2"; fi ;;
     borg) run_borg list --short | grep -xF -e "$2" ;;
+    tree) [ -d "$repository/$2" ] ;;
     tar) stat -c '%s %Y' "$repository${2:+/$2}" ;;
   esac
 }

@@ -2,7 +2,10 @@
 # shellcheck disable=SC2154 # begin.sh sets $private and $notes, and the core's engines set $container.
 
 # Prints a file without its compression.
-print_dump() {
+# shellcheck disable=SC2094 # It's only read.
+print_dump() { decompress_like "$1" < "$1"; }
+
+decompress_like() {
   magic=$(first_bytes "$1")
   case $magic in
     1f8b*) gzip -dc ;;
@@ -10,15 +13,17 @@ print_dump() {
     fd377a585a*) xz -dc ;;
     425a68*) bzip2 -dc ;;
     *) cat ;;
-  esac < "$1"
+  esac
 }
 
-# Prints `custom` or `postgres` for PostgreSQL's formats, `mysql`, or `unknown`.
+# Prints `custom` or `postgres` for PostgreSQL's formats, `mysql`, `other` for SQLite and MongoDB, or `unknown`.
 dump_kind() {
   print_dump "$1" 2> /dev/null | head -c 16384 | tr -d '\0' > "$private/top"
-  if [ "$(head -c 5 "$private/top")" = PGDMP ]; then echo custom
+  if [ "$(head -c 5 "$private/top")" = PGDMP ] || [ "$(head -c 7 "$private/top")" = toc.dat ]; then echo custom
+  elif head -c 300 "$private/top" | grep -aq '[0-7] *[05xL]ustar'; then echo unknown
   elif grep -aq '^-- PostgreSQL database\( cluster\)\{0,1\} dump' "$private/top"; then echo postgres
-  elif grep -aqE '^-- (MySQL|MariaDB) dump' "$private/top"; then echo mysql
+  elif grep -aqE '^(-- (MySQL|MariaDB) dump|/\*!40101 SET )' "$private/top"; then echo mysql
+  elif grep -aqE '^PRAGMA foreign_keys=OFF;|concurrent_collections' "$private/top"; then echo other
   else echo unknown; fi
 }
 
@@ -34,21 +39,23 @@ check_dump() {
   print_dump "$dump" > /dev/null || fail "the dump $dump is damaged"
   kind=$(dump_kind "$dump")
   case $kind in
-    unknown) fail "$dump is no dump of PostgreSQL, MariaDB or MySQL" ;;
+    unknown | other) fail "$dump is no dump of PostgreSQL, MariaDB or MySQL" ;;
     custom) ;;
-    *) print_dump "$dump" | tail -c 4096 | grep -aqiE '^-- .*dump complete' || fail "the dump $dump is cut short" ;;
+    *) print_dump "$dump" | outline_sql | grep -x ' whole' > /dev/null || fail "the dump $dump is cut short" ;;
   esac
 }
 
-# find_restored_dump PATTERN: finds and checks a dump on this host, or in a volume.
-find_restored_dump() {
-  folder=$(printf '%s' "${1%/*}" | sed 's/\\\(.\)/\1/g')
-  case $folder in /* | '') ;; *) find_path "${folder%%/*}"; folder=$path${folder#"${folder%%/*}"} ;; esac
-  dump=
-  [ ! -d "$folder/" ] || find_dump "$folder/" "/${1##*/}"
-  [ -n "$dump" ] || fail "there is no dump $1"
-  check_dump
+# look_dump_files FOLDER DEPTH PATTERN: prints the real path of a folder on this host or in a volume. Then its files follow,
+# each with its time and whether it matches.
+look_dump_files() {
+  case $1 in /*) path=$1 ;; *) find_path "${1%%/*}"; path=${path:-/nonexistent}${1#"${1%%/*}"} ;; esac
+  printf '%s\n' "$path"
+  cd "$path" 2> /dev/null || return 0
+  find . -maxdepth "$2" -type f \( -path ".$3" -printf '%Ts yes /%P\n' -o -printf '%Ts no /%P\n' \) > "$private/files"
+  sort -rn "$private/files" | sed -n 1,5000p
 }
+
+use_dump() { dump=$1; check_dump; }
 
 # look_load_state PLACE: `awaited` if a restore has made it empty for dumps, `loaded` after that, or else `other`.
 look_load_state() {
@@ -92,20 +99,13 @@ check_sqlite() {
 
 wait_for_server() { if [ "$kind" = mysql ]; then mysql_wait; else postgres_wait; fi; }
 
-# use_service PROJECT SERVICE: chooses the container, and waits for the server that $dump is for.
-use_service() {
-  container=$(docker ps --quiet --filter "label=com.docker.compose.project=$1" \
-    --filter "label=com.docker.compose.service=$2" --filter label=com.docker.compose.oneoff=False | head -n 1)
-  [ -n "$container" ] || fail "the service $2 of $1 isn't running"
-  wait_for_server
-}
-
 # Somebody may have used the new server meanwhile, so what it has is dumped first.
 keep_server() {
+  case $1 in runbook-trial-*) return 0 ;; esac
   mkdir -p "$notes/before"
   before=$notes/before/$1-$(date +%Y%m%d-%H%M%S).sql
   case $kind in
-    mysql) mysql_dump --all-databases ;;
+    mysql) mysql_dump --all-databases --no-tablespaces --loose-set-gtid-purged=OFF ;;
     *) postgres_run template1 pg_dumpall ;;
   esac < /dev/null > "$before"
 }
@@ -135,7 +135,7 @@ load_postgres_database() {
     # An index may need the search path, as Immich's does.
     [ -n "$role" ] || { filter=postgres_keep_search_path; continue; }
     ask_postgres template1 "create role \"$role\" login"
-    echo "warning: the dump lacks the role $role, so it was made without a password"
+    ask_postgres template1 "comment on role \"$role\" is 'made by runbook'"
   done
   fail "the dump $dump can't be loaded: $(grep -a -i error "$private/said" | head -n 3)"
 }
@@ -154,13 +154,24 @@ load_postgres_cluster() {
   [ ! -s "$private/errors" ] || fail "the dump $dump can't be loaded: $(cat "$private/errors")"
 }
 
+# Leaves out the lines that other servers, or other users than root, can't run. Users come in force at the end.
+print_mysql_dump() {
+  print_dump "$dump" | sed -E -e '1{/enable the sandbox mode/d;}' -e '/^SET @@(GLOBAL.GTID_PURGED.*;|SESSION.SQL_LOG_BIN)/d' \
+    -e "/^USE .mysql.;/w $private/has-users"
+  [ -s "$private/has-users" ] || return 0
+  echo 'flush privileges;'
+  # MariaDB's image keeps this password in the new data folder.
+  server_exec "$container" sed -n "s/^password=\(.*\)/alter user if exists healthcheck@localhost identified by '\1', \
+    healthcheck@'127.0.0.1' identified by '\1', healthcheck@'::1' identified by '\1';/p" /var/lib/mysql/.my-healthcheck.cnf 2> /dev/null || :
+}
+
 # load_dump DATABASE: loads $dump into $container. A dump that names its own databases goes there.
 load_dump() {
   progress "loading ${dump##*/}"
   if [ "$kind" = mysql ]; then
     grep -aqE '^(USE|CREATE DATABASE) ' "$private/top" || mysql_sql -e "create database if not exists \`$1\`" < /dev/null
     if grep -aqE '^(USE|CREATE DATABASE) ' "$private/top"; then set --; else set -- "--database=$1"; fi
-    print_dump "$dump" | mysql_sql "$@" > /dev/null || fail "the dump $dump can't be loaded"
+    print_mysql_dump | mysql_sql "$@" > /dev/null || fail "the dump $dump can't be loaded"
   elif [ "$kind" = postgres ] && grep -aqE '^(-- PostgreSQL database cluster dump|CREATE DATABASE )' "$private/top"; then
     load_postgres_cluster
   else

@@ -76,7 +76,9 @@ look_place() {
   find_path "$1"
   if is_done "$1" "$2"; then is='done'
   elif [ "${state%% *}" = moving ]; then is=half
-  elif [ -n "$path" ] && has_data "$path"; then is=data
+  elif [ -n "$path" ] && has_data "$path"; then
+    contents=$(look_contents "$path")
+    if [ "$contents" = files ]; then is=data; else is=bare; fi
   else is=none; fi
   case $1 in
     /*) beside=$path; mountpoint -q "$path" || beside=${path%/*} ;;

@@ -1,5 +1,6 @@
 //! Opens a backup, and reads its snapshots.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use runbook_backup_core::Trouble;
@@ -14,8 +15,11 @@ use crate::tree::Tree;
 const NO_PASSWORD: &str = "it is encrypted, and there is no password";
 const WRONG_PASSWORD: &str = "the password does not open the repository";
 
+/// The most lines of answers that are remembered.
+const MOST_REMEMBERED: usize = 200_000;
+
 /// The inputs that open a backup, apart from its place.
-#[derive(Input)]
+#[derive(Clone, Input)]
 pub(crate) struct Access {
     /// Its password or passphrase, or the encryption key of Home Assistant.
     password: Option<Text>,
@@ -27,9 +31,22 @@ pub(crate) struct Access {
     /// The ID of a snapshot, the name of an archive, or a day such as "2026-12-24". If empty, the newest of each series.
     #[input(default = "")]
     pub(crate) snapshot: String,
+    /// Also reads plain folders and chains of increments, and tells jobs with one name apart. `runbook inspect` sets this.
+    #[input(default = false)]
+    pub(crate) by_contents: bool,
+    /// IDs of damaged snapshots. Those before them count.
+    #[input(default)]
+    pub(crate) pass_over: Vec<String>,
+    /// Paths that are taken from earlier snapshots, by the IDs of those. They form the series "SERIES#earlier".
+    #[input(default)]
+    pub(crate) earlier: BTreeMap<String, Vec<String>>,
 }
 
 impl Access {
+    pub(crate) fn has_secret(&self) -> bool {
+        self.password.is_some() || self.has_key()
+    }
+
     pub(crate) fn has_key(&self) -> bool {
         self.key.is_some()
     }
@@ -43,6 +60,12 @@ pub(crate) struct Backup<'a> {
     pub(crate) is_urgent: bool,
     /// The address alone, which is all that a receipt for a file needs.
     place: Text,
+    /// The paths that each listing has, however deep they are.
+    pub(crate) focus: Vec<String>,
+    /// The catalog, as its tool lists it.
+    listed: Catalog,
+    /// The answers of looks into snapshots, since each may read a whole archive.
+    seen: RefCell<Vec<(Job, Ended)>>,
 }
 
 impl<'a> Backup<'a> {
@@ -55,16 +78,39 @@ impl<'a> Backup<'a> {
         ];
         env.extend(own.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?.clone()))));
         let shell = Shell::new(machine, env)?;
-        let output = shell.try_look(Job::new("look_catalog"))?;
+        let output = shell.try_look(Job::of("look_catalog", access.by_contents.then_some("all")))?;
         if output.code != 0 {
             return Err(explain(&output, &machine.name(), access.password.is_some()));
         }
-        Ok(Self {
-            shell,
-            catalog: Catalog::parse(&(output.lines.join("\n") + "\n"))?,
-            is_urgent: true,
-            place: repository.clone(),
-        })
+        let mut catalog = Catalog::parse(&(output.lines.join("\n") + "\n"))?;
+        if access.by_contents {
+            catalog.join_names();
+        }
+        let (listed, place) = (catalog.clone(), repository.clone());
+        Ok(Self { shell, catalog, is_urgent: true, place, focus: Vec::new(), listed, seen: RefCell::default() })
+    }
+
+    /// Sorts the snapshots of a host by their contents, and by the user's choices.
+    pub(crate) fn sorted(mut self, name: &str, access: &Access, watched: &[String]) -> Result<Self> {
+        self.focus = watched.iter().map(|it| Ok(crate::selection::split(it)?.1)).collect::<Result<_>>()?;
+        let mut catalog = self.listed.clone();
+        catalog.snapshots.retain(|it| !access.pass_over.contains(&it.id));
+        if access.by_contents {
+            let list = |it: &Snapshot| Ok(failure(self.tree(it))?.ok());
+            catalog.link_increments(name, &access.snapshot, &list)?;
+            catalog.split_jobs(name, &access.snapshot, &list)?;
+        }
+        catalog.take_earlier(&access.earlier)?;
+        Ok(Self { catalog, ..self })
+    }
+
+    /// Returns its path, if it's on the host.
+    pub(crate) fn folder(&self) -> Option<String> {
+        self.place.as_plain().filter(|it| it.starts_with('/')).map(|it| crate::paths::join("/", it))
+    }
+
+    fn reader(&self, snapshot: &Snapshot) -> &'static str {
+        if snapshot.is_tree { "tree" } else { self.catalog.tool.name() }
     }
 
     /// If a `snapshot` passes over a newer one, returns the end of a sentence that says so.
@@ -115,16 +161,27 @@ impl<'a> Backup<'a> {
     /// Returns the call that chooses a snapshot, which also tries the key of an archive.
     pub(crate) fn choose(&self, snapshot: &Snapshot) -> Job {
         let member = snapshot.member.clone().unwrap_or_default();
-        Job::of(
-            "look_use",
-            [self.catalog.tool.name(), &snapshot.handle, &member.name, &member.is_protected.to_string()],
-        )
+        let name = if snapshot.is_beside_archives { "loose" } else { &member.name };
+        Job::of("look_use", [self.reader(snapshot), &snapshot.handle, name, &member.is_protected.to_string()])
+            .args(&snapshot.others)
     }
 
     /// Runs looks into a snapshot.
     pub(crate) fn look_into(&self, snapshot: &Snapshot, looks: Job) -> Result<String> {
         let calls = self.choose(snapshot).and(looks);
-        self.shell.look(calls).context(if snapshot.handle.is_empty() { "the archive" } else { &snapshot.handle })
+        let mut seen = self.seen.borrow_mut();
+        let ended = match seen.iter().position(|it| it.0 == calls) {
+            Some(at) => seen.remove(at).1,
+            None => self.shell.try_look(calls.clone())?,
+        };
+        if seen.iter().map(|it| it.1.lines.len()).sum::<usize>() < MOST_REMEMBERED {
+            seen.push((calls, ended.clone()));
+        }
+        ended.ok().map(|lines| lines.join("\n")).context(if snapshot.handle.is_empty() {
+            "the archive"
+        } else {
+            &snapshot.handle
+        })
     }
 
     /// Fails unless the key opens a snapshot, and returns the packages that are needed to read it.
@@ -132,6 +189,7 @@ impl<'a> Backup<'a> {
         let format = match self.catalog.tool {
             Tool::Restic => return Ok(vec!["restic"]),
             Tool::Borg => return Ok(vec!["borgbackup"]),
+            Tool::Tar if snapshot.is_tree => return Ok(Vec::new()),
             Tool::Tar => self.look_into(snapshot, Job::new("look_format"))?,
         };
         let packages = |word| -> &[&str] {
@@ -150,30 +208,21 @@ impl<'a> Backup<'a> {
 
     pub(crate) fn tree(&self, snapshot: &Snapshot) -> Result<Tree> {
         run::doing(&format!("listing {}", snapshot.series));
-        Tree::parse(&self.look_into(snapshot, Job::new("look_tree"))?).context(&snapshot.handle)
+        Tree::parse(&self.look_into(snapshot, Job::of("look_tree", &self.focus))?).context(&snapshot.handle)
     }
 
-    /// Reads small files of a snapshot. They may have secrets, so this is only for plans, which aren't stored.
-    pub(crate) fn texts(&self, snapshot: &Snapshot, paths: &[&str]) -> Result<BTreeMap<String, String>> {
-        if paths.is_empty() {
-            return Ok(BTreeMap::new());
-        }
-        run::doing(&format!("reading the Compose files in {}", snapshot.series));
-        Ok(read_texts(&self.look_into(snapshot, Job::of("look_texts", paths))?))
-    }
-
-    /// Reads the Compose files and variables in folders of the host.
-    pub(crate) fn host_texts(&self, folders: &[String]) -> Result<BTreeMap<String, String>> {
-        if folders.is_empty() {
-            return Ok(BTreeMap::new());
-        }
-        Ok(read_texts(&self.shell.look(Job::of("look_host_texts", folders))?))
+    /// Runs looks that print texts, in a snapshot or else on the host. Those may have secrets, so this is only for plans,
+    /// which aren't stored.
+    pub(crate) fn texts(&self, snapshot: Option<&Snapshot>, looks: Job) -> Result<BTreeMap<String, String>> {
+        let Some(snapshot) = snapshot else { return Ok(read_texts(&self.shell.look(looks)?)) };
+        run::doing(&format!("reading files of {}", snapshot.series));
+        Ok(read_texts(&self.look_into(snapshot, looks)?))
     }
 
     /// Returns a look that succeeds as long as a snapshot is there.
     pub(crate) fn evidence(&self, snapshot: &Snapshot) -> Result<Cmd<'a>> {
         let (tool, bare) = (self.catalog.tool, self.shell.without_keys());
-        let calls = Job::of("look_is_there", [tool.name(), &snapshot.handle]);
+        let calls = Job::of("look_is_there", [self.reader(snapshot), &snapshot.handle]);
         match self.place.as_plain().is_some_and(|place| place.starts_with('/')) && tool != Tool::Borg {
             true => Ok(bare.look_command(calls)?.env("BACKUP_REPOSITORY", self.place.clone())),
             false => self.shell.look_command(calls),
@@ -194,6 +243,14 @@ fn read_texts(output: &str) -> BTreeMap<String, String> {
         }
     }
     files.into_iter().collect()
+}
+
+/// Tells the failure of what was tried, which is the inner error, from a lost connection or a missing program.
+pub(crate) fn failure<T>(result: Result<T>) -> Result<Result<T>> {
+    match result {
+        Err(error) if error.kind() != Kind::Failed => Err(error),
+        result => Ok(result),
+    }
 }
 
 /// True if another password or key may help.

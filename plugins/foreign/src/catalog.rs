@@ -1,15 +1,21 @@
 //! Reads each tool's list of snapshots, and sorts them into hosts and series.
 
+mod folders;
+mod jobs;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_backup_core::{proof, time};
 use runbook_sdk::prelude::*;
 
 use crate::dates::{self, DAY};
-use crate::words::list;
+use crate::words::{list, telling};
 
 /// The series with Home Assistant's configuration folder.
 pub(crate) const HOME_ASSISTANT: &str = "homeassistant";
+
+/// The name for all hosts that Docker has named by chance.
+pub(crate) const CONTAINER: &str = "container";
 
 /// The program that reads a backup.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -68,6 +74,22 @@ pub(crate) struct Snapshot {
     /// True if runbook has made it.
     pub(crate) is_ours: bool,
     pub(crate) member: Option<Member>,
+    /// The tags that a person has given it.
+    pub(crate) tags: String,
+    /// True for a plain folder.
+    pub(crate) is_tree: bool,
+    /// True if the archives in that folder are snapshots of their own.
+    pub(crate) is_beside_archives: bool,
+    /// The archives that an increment builds on, the oldest first, or the folders in a plain one that are other snapshots.
+    pub(crate) others: Vec<String>,
+    /// True if it's never taken for the newest of its series.
+    pub(crate) is_passed_over: bool,
+    /// True if the user has chosen this one among the jobs of a series.
+    pub(crate) is_named: bool,
+    /// If there are any, only these paths are taken from it.
+    pub(crate) only: Vec<String>,
+    /// The paths that are taken from an earlier snapshot.
+    pub(crate) without: Vec<String>,
 }
 
 impl Snapshot {
@@ -78,7 +100,14 @@ impl Snapshot {
 
     /// True if a runbook means its series. Older ones have a day in that name.
     pub(crate) fn is_of(&self, series: &str) -> bool {
-        self.series == series || self.is_rotated && self.series == series_name(&dates::series(series), "all")
+        self.series == series
+            || !series.contains('#') && self.is_named && self.series.split('#').next() == Some(series)
+            || self.is_rotated && self.series == series_name(&dates::series(series), "all")
+    }
+
+    /// Returns its series, or the one for which it stands in with some paths.
+    pub(crate) fn job(&self) -> &str {
+        self.series.split(jobs::EARLIER).next().unwrap_or_default()
     }
 
     pub(crate) fn is_add_on(&self) -> bool {
@@ -87,7 +116,7 @@ impl Snapshot {
 }
 
 /// All snapshots of a backup, the oldest first.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Catalog {
     pub(crate) tool: Tool,
     pub(crate) snapshots: Vec<Snapshot>,
@@ -108,6 +137,9 @@ impl Catalog {
         };
         if catalog.tool != Tool::Restic {
             catalog.join_rotations();
+        }
+        if catalog.tool == Tool::Tar {
+            catalog.add_folders(rest);
         }
         catalog.snapshots.sort_by_key(|snapshot| snapshot.time);
         Ok(catalog)
@@ -157,13 +189,16 @@ impl Catalog {
                 series: series_name(&series, "all"),
                 time: parse_time(&time)?,
                 is_location: tag("ar:location:").is_some(),
-                is_ours: paths.iter().any(|path| path.starts_with("/var/lib/runbook-")) && tag("runbook").is_some(),
+                is_ours: paths.iter().any(|path| path.contains("/runbook")) && tag("runbook").is_some()
+                    || tag("runbook-")
+                        .or(tag("compose-part"))
+                        .or(tag(runbook_backup_core::snapshots::CHANGES_TAG))
+                        .is_some(),
                 bytes: summary["total_bytes_processed"].as_u64(),
-                packed: 0,
+                tags: Vec::from_iter(tags.iter().flat_map(|it| telling(&dates::series(it)))).join("-"),
                 handle: id,
                 paths,
-                member: None,
-                is_rotated: false,
+                ..Snapshot::default()
             });
         }
         Ok(Self { tool: Tool::Restic, snapshots, has_key_file: false })
@@ -195,9 +230,8 @@ impl Catalog {
                 }
                 ["member", bytes, name] => members.push((name, bytes.parse().unwrap_or_default())),
                 ["about", ..] if members.iter().any(|(name, _)| name.ends_with("backup.json")) => {
+                    let Ok(about) = serde_json::from_str(&line["about ".len()..]) else { continue };
                     let Some(outer) = snapshots.pop() else { continue };
-                    let about = serde_json::from_str(&line["about ".len()..]).ok();
-                    let about = about.context(format!("backup.json in {} is damaged", outer.handle))?;
                     snapshots.extend(inner_archives(&outer, &about, &members)?);
                 }
                 _ => {}
@@ -213,7 +247,9 @@ impl Catalog {
     }
 
     pub(crate) fn of_host<'a>(&'a self, name: &'a str) -> impl DoubleEndedIterator<Item = &'a Snapshot> {
-        self.snapshots.iter().filter(move |snapshot| self.tool == Tool::Tar || snapshot.host == name)
+        self.snapshots
+            .iter()
+            .filter(move |snapshot| self.tool == Tool::Tar && snapshot.host.is_empty() || snapshot.host == name)
     }
 
     /// Returns the newest snapshot of each series of a host, the newest first. `wanted` is empty, the last day that
@@ -222,20 +258,24 @@ impl Catalog {
         ensure!(!self.snapshots.is_empty(), "there are no snapshots or archives in this backup");
         ensure!(self.of_host(name).next().is_some(), "the backup has no host {name}, only {}", list(self.hosts()));
         let is_named = |it: &&Snapshot| {
-            it.handle == wanted || self.tool != Tool::Tar && wanted.len() >= 8 && it.id.starts_with(wanted)
+            !wanted.is_empty() && crate::paths::is_in(&it.handle, wanted)
+                || it.id == wanted
+                || self.tool != Tool::Tar && wanted.len() >= 8 && it.id.starts_with(wanted)
         };
         let named: Vec<&Snapshot> = self.of_host(name).filter(|_| !wanted.is_empty()).filter(is_named).collect();
         let day = dates::find(wanted).filter(|(range, _)| *range == (0..10) && wanted.len() == 10);
         let until = match (named.first(), day) {
             _ if wanted.is_empty() => i64::MAX,
-            (Some(named), _) => named.time + 3600,
+            (Some(named), _) => named.time + if named.is_tree && named.handle != "." { 0 } else { 3600 },
             (None, Some((_, day))) => day + DAY - 1,
             (None, None) => {
                 fail!("{name} has no snapshot {wanted}: give an ID, an archive's name, or a day as 2026-12-24")
             }
         };
         let (mut chosen, mut seen) = (Vec::new(), BTreeSet::new());
-        for snapshot in named.into_iter().chain(self.of_host(name).rev().filter(|it| it.time <= until)) {
+        for snapshot in
+            named.into_iter().chain(self.of_host(name).rev().filter(|it| it.time <= until && !it.is_passed_over))
+        {
             chosen.extend(seen.insert(&snapshot.series).then_some(snapshot));
         }
         ensure!(!chosen.is_empty(), "{name} has no snapshot from {wanted} or before");

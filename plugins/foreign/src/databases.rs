@@ -6,8 +6,10 @@ use runbook_sdk::prelude::*;
 
 use crate::dates;
 use crate::layout::Series;
+use crate::logins::Login;
 use crate::paths::{below, file_name, is_in, join, parent};
 use crate::stacks::{Service, Stack};
+use crate::words::{mentions, telling};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Engine {
@@ -34,6 +36,12 @@ impl Engine {
             () if !service.is_started() || service.image_has(&["exporter", "admin", "rest"]) => None,
             () if service.image_has(&postgres) => Some(Self::Postgres),
             () if service.image_has(&["mariadb", "mysql", "percona"]) => Some(Self::MySql),
+            () if service.variable("PG_MAJOR").is_some() => Some(Self::Postgres),
+            () if service.mounts.iter().any(|it| is_in(&it.target, "/var/lib/postgresql"))
+                && service.variable("POSTGRES_PASSWORD").is_some() =>
+            {
+                Some(Self::Postgres)
+            }
             () => None,
         }
     }
@@ -74,7 +82,7 @@ pub(crate) fn find_files(index: usize, series: &Series<'_>) -> Vec<Files> {
 }
 
 /// A dump of one database, or of all that a server has.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Dump {
     pub(crate) series: usize,
     pub(crate) source: String,
@@ -84,10 +92,26 @@ pub(crate) struct Dump {
     pub(crate) name: String,
     /// The names and ports by which borgmatic reached its server. `None` if it isn't borgmatic's.
     pub(crate) server: Option<Vec<String>>,
-    pub(crate) time: String,
+    /// Seconds since 1970.
+    pub(crate) time: i64,
+    /// The lines of `look_dump`.
+    pub(crate) facts: Vec<String>,
 }
 
 impl Dump {
+    pub(crate) fn all<'d>(&'d self, fact: &'d str) -> impl Iterator<Item = &'d str> {
+        self.facts.iter().filter_map(move |it| it.strip_prefix(fact)).map(str::trim)
+    }
+
+    pub(crate) fn has(&self, fact: &str) -> bool {
+        self.all(fact).next().is_some()
+    }
+
+    pub(crate) fn is_usable(&self) -> bool {
+        self.engine == Some(Engine::Sqlite)
+            || self.has("whole") && (self.has("rows") || self.has("roles") && !self.has("names"))
+    }
+
     /// Returns a pattern for `find -path` that matches a path with any date in its name.
     pub(crate) fn pattern(path: &str) -> String {
         let escape = |text: &str| {
@@ -97,11 +121,40 @@ impl Dump {
     }
 }
 
+pub(crate) fn is_named_like_a_dump(name: &str) -> bool {
+    let name = [".gz", ".zst", ".xz", ".bz2"].iter().find_map(|ending| name.strip_suffix(ending)).unwrap_or(name);
+    [".sql", ".psql", ".dump", ".pgdump"].iter().any(|ending| name.ends_with(ending))
+}
+
+/// Sorts files into families whose names only differ in dates. Each has its newest first.
+pub(crate) fn families<'p>(index: usize, series: &Series<'_>, paths: impl Iterator<Item = &'p str>) -> Vec<Vec<Dump>> {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for path in paths {
+        let time = runbook_backup_core::time::parse(&series.tree.nearest(path).time).unwrap_or(series.snapshot.time);
+        all.entry(dates::family(path)).or_default().push((path, time));
+    }
+    let sort = |files: Vec<(&str, i64)>| {
+        let dump = |((path, _), time): (&(&str, i64), i64)| {
+            let name = dates::stem(&dates::family(file_name(path)).replace('*', ""));
+            Dump { series: index, source: (*path).to_owned(), name, time, ..Dump::default() }
+        };
+        let mut dumps = Vec::from_iter(files.iter().zip(dates::times(&files)).map(dump));
+        dumps.sort_by_key(|it| -it.time);
+        dumps
+    };
+    all.into_values().map(sort).collect()
+}
+
 /// Finds borgmatic's dumps, and the newest of each other set of files that are named like dumps.
 pub(crate) fn find_dumps(index: usize, series: &Series<'_>) -> Vec<Dump> {
-    let dump = |path: &str, engine, name: String, server| {
-        let time = series.tree.nearest(path).time;
-        Dump { series: index, source: path.to_owned(), engine, name, server, time }
+    let dump = |path: &str, engine, name: String, server| Dump {
+        series: index,
+        source: path.to_owned(),
+        engine,
+        name,
+        server,
+        time: series.snapshot.time,
+        facts: Vec::new(),
     };
     let mut dumps = Vec::new();
     for hook in series.hooks() {
@@ -117,22 +170,8 @@ pub(crate) fn find_dumps(index: usize, series: &Series<'_>) -> Vec<Dump> {
             dumps.push(dump(path, engine, file_name(path).to_owned(), Some(server)));
         }
     }
-    let is_dump = |name: &str| {
-        let name = [".gz", ".zst", ".xz", ".bz2"].iter().find_map(|ending| name.strip_suffix(ending)).unwrap_or(name);
-        [".sql", ".psql", ".dump", ".pgdump"].iter().any(|ending| name.ends_with(ending))
-    };
-    let mut newest: BTreeMap<(&str, String), Dump> = BTreeMap::new();
-    for path in series.tree.named(is_dump).filter(|path| series.tree.nearest(path).is_file) {
-        // Tools that rotate dumps keep them in folders with these names.
-        let is_period = ["last", "hourly", "daily", "weekly", "monthly"].contains(&file_name(parent(path)));
-        let folder = if is_period { parent(parent(path)) } else { parent(path) };
-        let found = dump(path, None, dates::stem(file_name(path)), None);
-        let kept = newest.entry((folder, found.name.clone())).or_insert_with(|| found.clone());
-        if found.time >= kept.time {
-            *kept = found;
-        }
-    }
-    dumps.extend(newest.into_values());
+    let named = series.tree.files_in("/").map(|it| it.0).filter(|it| is_named_like_a_dump(it));
+    dumps.extend(families(index, series, named).into_iter().filter_map(|it| it.into_iter().next()));
     dumps
 }
 
@@ -195,7 +234,12 @@ impl<'a> Server<'a> {
         let holding = |folder: &str| {
             self.service.mounts.iter().filter(|it| is_in(folder, &it.target)).max_by_key(|it| it.target.len())
         };
-        own.into_iter().chain(usual.iter().copied()).find_map(holding).map(|mount| mount.place.as_str())
+        let inner = self
+            .service
+            .mounts
+            .iter()
+            .find(|it| it.target.starts_with("/var/lib/postgresql/") && it.target.ends_with("/docker"));
+        own.into_iter().chain(usual.iter().copied()).find_map(holding).or(inner).map(|mount| mount.place.as_str())
     }
 
     /// Returns the database that its image creates.
@@ -208,44 +252,33 @@ impl<'a> Server<'a> {
             .find(|it| !it.is_empty())
     }
 
-    /// Rates how sure it is that a dump at `place` is one of this server. `names` are those of the dump's server.
-    fn rate(&self, dump: &Dump, place: &str, names: &[&str]) -> u32 {
-        let (project, Service { name, container_name, ports, .. }) = (&self.stack.project, self.service);
-        let containers = [container_name.clone(), format!("{project}-{name}-1"), format!("{project}_{name}_1")];
-        let is_among = |own: &String| !own.is_empty() && names.contains(&own.as_str());
-        let is_default_port = dump.server.is_some()
-            && names.contains(&"localhost")
-            && ports.iter().any(|it| it == "5432" || it == "3306");
+    /// Rates how sure it is that a dump at `place` is one of this server.
+    pub(crate) fn rate(&self, logins: &[Login], dump: &Dump, place: &str, configured: &[Configured]) -> u32 {
+        let own =
+            configured.iter().filter(|it| dump.server.is_some() && it.name == dump.name).flat_map(|it| &it.server);
+        let names = Vec::from_iter(dump.server.iter().flatten().chain(own).map(String::as_str));
+        let has_port = |port: &str| self.service.published.iter().any(|it| it.1 == format!("{port}/tcp"));
         let mounts = self.stack.mounts().map(|mount| &mount.place).filter(|mounted| *mounted != "/");
-        let is_in_stack = mounts.chain([&self.stack.folder]).any(|folder| below(place, folder).is_some());
-        let says_project = place.to_lowercase().split(|c: char| !c.is_ascii_alphanumeric()).any(|word| word == project);
+        let is_used = |name: &str| name != "postgres" && logins.iter().any(|it| it.database == name);
+        let labels =
+            [&self.stack.project, &self.service.container_name].into_iter().chain(logins.iter().map(|it| &it.database));
         let signs = [
-            (16, containers.iter().any(is_among) || ports.iter().any(is_among)),
-            (8, is_in_stack),
-            (4, self.database() == Some(&dump.name)),
-            (2, says_project),
-            (1, is_among(name) || is_default_port),
+            (64, names.iter().any(|it| self.stack.is_container(self.service, it) || has_port(it))),
+            (32, dump.all("of").chain(dump.all("names")).any(is_used)),
+            (16, dump.all("owner").any(|owner| owner != "postgres" && logins.iter().any(|it| it.user == owner))),
+            (8, mounts.chain([&self.stack.folder]).any(|folder| below(place, folder).is_some())),
+            (4, labels.clone().any(|it| telling(&dump.name) == telling(it) && !it.is_empty())),
+            (2, labels.into_iter().any(|it| it != "postgres" && mentions(place, it))),
+            (
+                1,
+                names.contains(&&*self.service.name)
+                    || names.contains(&"localhost") && (has_port("5432") || has_port("3306")),
+            ),
         ];
         signs.into_iter().filter(|(_, holds)| *holds).map(|(weight, _)| weight).sum()
     }
-}
 
-/// Returns the index of the one server that a dump fits best. A dump that a server runs at its first start, or that
-/// nothing links to any server, has none.
-pub(crate) fn server_of(servers: &[Server<'_>], dump: &Dump, place: &str, configured: &[Configured]) -> Option<usize> {
-    let mounts = servers.iter().flat_map(|server| &server.service.mounts);
-    if mounts.into_iter().any(|it| it.target.contains("initdb") && is_in(place, &it.place)) {
-        return None;
-    }
-    let own = configured.iter().filter(|it| dump.server.is_some() && it.name == dump.name).flat_map(|it| &it.server);
-    let names: Vec<&str> = dump.server.iter().flatten().chain(own).map(String::as_str).collect();
-    let fitting = servers.iter().enumerate().filter(|(_, server)| Some(server.engine) == dump.engine);
-    let mut rated: Vec<(u32, usize)> =
-        fitting.map(|(index, server)| (server.rate(dump, place, &names), index)).collect();
-    rated.sort_unstable();
-    match rated[..] {
-        [(rating, only)] if rating > 0 || dump.server.is_some() => Some(only),
-        [.., (second, _), (best, index)] if best > second => Some(index),
-        _ => None,
+    pub(crate) fn said(&self) -> String {
+        format!("{}/{}", self.stack.project, self.service.name)
     }
 }

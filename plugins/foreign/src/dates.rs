@@ -48,6 +48,49 @@ pub(crate) fn replace(name: &str, with: &str) -> String {
 
 /// Returns a file's name without its date and its extensions.
 pub(crate) fn stem(name: &str) -> String {
+    replace(without_extensions(name), "").trim_matches(['-', '_', '.', ' ', '/']).to_owned()
+}
+
+/// True for a word by which tools sort the copies that they rotate, such as "daily" or "daily.3".
+pub(crate) fn is_period(word: &str) -> bool {
+    let periods = ["last", "latest", "current", "hourly", "daily", "weekly", "monthly", "yearly"];
+    periods.contains(&word.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.'))
+}
+
+/// Returns what the paths of a file have in common from night to night: all but dates, periods and versions.
+pub(crate) fn family(path: &str) -> String {
+    let is_number = |word: &str| word.chars().all(|c| c.is_ascii_digit() || ".:".contains(c));
+    let is_version = |word: &str| word.contains('.') && is_number(word.trim_start_matches(['v', 'p', 'g']));
+    let of_name = |name: &str| {
+        let (bare, (rest, date)) = (without_extensions(name), split_day(name));
+        let mut words = Vec::from_iter(rest.split(['-', '_', ' ']));
+        if rest == bare.trim_matches(['-', '_', '.', ' ']) && !words.iter().any(|it| is_period(it)) {
+            return name.to_owned();
+        }
+        words.retain(|it| !it.is_empty() && !is_period(it) && !is_version(it));
+        while date.is_some() && words.pop_if(|it| is_number(it) && it.len() % 2 == 0).is_some() {}
+        format!("{}*{}", words.join("-"), &name[bare.len()..])
+    };
+    Vec::from_iter(path.split('/').map(of_name)).join("/")
+}
+
+/// Returns the times of one family's files, given their names and their last changes, which a copy may have lost.
+pub(crate) fn times(files: &[(&str, i64)]) -> Vec<i64> {
+    let days = days(files.iter().map(|it| it.0)).filter(|_| files.len() > 1);
+    let named = |at: usize| find(files[at].0).map(|it| it.1).or(days.as_ref().map(|days| days[at]));
+    // The time in a name has no zone, and may be only a day.
+    let time = |(at, (_, changed)): (usize, &(&str, i64))| match named(at) {
+        Some(named) if !(-DAY / 2..DAY).contains(&(changed - named)) => named,
+        _ => *changed,
+    };
+    let (mut times, mut order) = (Vec::from_iter(files.iter().enumerate().map(time)), Vec::from_iter(0..files.len()));
+    order.retain(|at| named(*at).is_some());
+    order.sort_by_key(|at| (named(*at), files[*at].1));
+    order.windows(2).rev().for_each(|pair| times[pair[0]] = times[pair[0]].min(times[pair[1]] - 1));
+    times
+}
+
+fn without_extensions(name: &str) -> &str {
     let extensions = [
         "tar", "tgz", "tbz", "tbz2", "txz", "tzst", "gz", "zst", "xz", "bz2", "gpg", "pgp", "asc", "age", "sql",
         "psql", "dump", "pgdump", "db", "db3", "sqlite", "sqlite3",
@@ -56,7 +99,7 @@ pub(crate) fn stem(name: &str) -> String {
     while let Some((front, _)) = name.rsplit_once('.').filter(|(_, end)| extensions.contains(&&*end.to_lowercase())) {
         name = front;
     }
-    replace(name, "").trim_matches(['-', '_', '.', ' ', '/']).to_owned()
+    name
 }
 
 /// Returns the name that the archives of one job may share: the [`stem`], also without a weekday, or a date in another order.

@@ -17,17 +17,24 @@ use crate::tree::Tree;
 const STEPS_BACK: [usize; 4] = [1, 3, 7, 30];
 
 /// The size from which an archive takes too long to list without a reason, since all of it has to be read.
-const LARGE: u64 = 1 << 30;
+pub(crate) const LARGE: u64 = 1 << 30;
 
 /// The number of omitted files that `summary.awk` names at most.
 const MOST_OMITTED: usize = 1000;
 
-/// The way to restore an incremental archive.
-pub(crate) const BY_HAND: &str =
-    "unpack the full archive and each later one by hand, with `tar --extract --incremental`";
+/// A path that has lost data since an earlier snapshot.
+#[derive(Clone)]
+pub(crate) struct Loss {
+    pub(crate) path: String,
+    pub(crate) text: String,
+    /// The ID of the last snapshot that has them.
+    pub(crate) good: String,
+    /// False for a part that may have been removed on purpose.
+    pub(crate) rings: bool,
+}
 
 /// The inputs that say which changes are right.
-#[derive(Input)]
+#[derive(Default, Input)]
 pub(crate) struct Expected {
     /// A day such as "2026-12-24", or a snapshot. Data that had vanished by then are gone on purpose.
     #[input(default = "")]
@@ -35,6 +42,9 @@ pub(crate) struct Expected {
     /// Paths of the backup whose contents come and go, such as a queue.
     #[input(default)]
     volatile: Vec<String>,
+    /// Paths of the backup that stacks mount. Each is compared by itself, and has to have data.
+    #[input(default)]
+    pub(crate) mounted: Vec<String>,
 }
 
 /// Returns the message with which a step fails for these alarms. `time` is that of the snapshot.
@@ -44,6 +54,10 @@ pub(crate) fn explain(alarms: &[String], time: &str) -> String {
 }
 
 impl Expected {
+    pub(crate) fn of(mounted: Vec<String>) -> Self {
+        Self { mounted, ..Self::default() }
+    }
+
     /// Returns the earlier snapshots that one is compared with, the newest first.
     pub(crate) fn earlier<'a>(
         &self,
@@ -66,7 +80,9 @@ impl Expected {
         let omitted = &series.tree.omitted;
         let is_missed = |path: &&String| omitted.len() >= MOST_OMITTED || !self.comes_and_goes("/", path);
         let (name, file) = (&series.snapshot.handle, omitted.iter().find(is_missed)?);
-        Some(format!("the archive {name} is incremental, and lacks files such as {file}: {BY_HAND}"))
+        Some(format!(
+            "the archive {name} is incremental, and lacks files such as {file}. `runbook inspect` looks for them in earlier ones"
+        ))
     }
 
     /// True if a path in a part is volatile, or has the name of a cache or a log.
@@ -85,21 +101,48 @@ impl Expected {
         series: &Series<'_>,
         is_wanted: &dyn Fn(&str) -> bool,
     ) -> Result<Vec<String>> {
+        let is_accepted =
+            !self.accept.is_empty() && backup.catalog.choose(name, &self.accept)?.contains(&series.snapshot);
+        if let Some(alarm) = self.increment(series).filter(|_| !is_accepted) {
+            return Ok(vec![alarm]);
+        }
+        let (alarms, others): (Vec<_>, Vec<_>) =
+            self.losses(backup, name, series, is_wanted)?.into_iter().partition(|it| it.rings);
+        others.iter().for_each(|it| warn!("{}", it.text));
+        let is_hollow = |path: &String| !series.tree.has_data(path) && !alarms.iter().any(|it| is_in(path, &it.path));
+        let hollow = self.mounted_in(series).filter(|it| !is_accepted && is_wanted(it) && !self.comes_and_goes(it, it));
+        let hollow = hollow.filter(is_hollow).map(|it| format!("{it} has no data, and a stack mounts it"));
+        Ok(alarms.iter().map(|it| it.text.clone()).chain(hollow).collect())
+    }
+
+    /// Returns the mounted paths of a series, with the dates that they have in its snapshot.
+    pub(crate) fn mounted_in<'s>(&'s self, series: &'s Series<'_>) -> impl Iterator<Item = String> + 's {
+        let all = self.mounted.iter().filter_map(|it| crate::selection::split(it).ok());
+        let own = all.filter(|(name, _)| name.is_none_or(|it| it == series.snapshot.series));
+        own.map(|(_, path)| series.tonight(&path))
+    }
+
+    /// Compares a snapshot with earlier ones.
+    pub(crate) fn losses(
+        &self,
+        backup: &Backup<'_>,
+        name: &str,
+        series: &Series<'_>,
+        is_wanted: &dyn Fn(&str) -> bool,
+    ) -> Result<Vec<Loss>> {
         let (earlier, mut alarms, mut unread) =
             (self.earlier(backup, name, series.snapshot)?, BTreeMap::new(), Vec::new());
         let all = Vec::from_iter(backup.catalog.of_host(name).filter(|it| it.series == series.snapshot.series));
         let position = |snapshot: &Snapshot| all.iter().position(|it| *it == snapshot).unwrap_or_default();
         let mut gone = BTreeMap::new();
-        let mut losses_since = |at: usize| match self.losses(backup, name, all[at], series, is_wanted, &mut gone) {
+        let mut losses_since = |at: usize| match self.losses_since(backup, name, all[at], series, is_wanted, &mut gone)
+        {
             Err(error) if error.kind() == Kind::Failed => {
                 unread.push(format!("an earlier snapshot can't be compared: {}", error.message()));
                 Ok(BTreeMap::new())
             }
             losses => losses,
         };
-        if let Some(alarm) = self.increment(series) {
-            return Ok(vec![alarm]);
-        }
         let mut later = position(series.snapshot);
         for at in earlier.iter().map(|it| position(it)) {
             let mut losses = losses_since(at)?;
@@ -113,43 +156,63 @@ impl Expected {
             losses.append(&mut alarms);
             (alarms, later) = (losses, at);
         }
-        if alarms.is_empty() && unread.len() == earlier.len() && !backup.is_urgent {
-            return Ok(unread);
-        }
+        let rings = alarms.is_empty() && unread.len() == earlier.len() && !backup.is_urgent;
+        let unread = unread.into_iter().map(|text| Loss { path: "/".to_owned(), text, good: String::new(), rings });
         gone.retain(|path, _| !alarms.contains_key(path));
-        unread.iter().chain(gone.values()).for_each(|it| warn!("{it}"));
-        Ok(alarms.into_values().collect())
+        Ok(alarms.into_values().chain(gone.into_values()).chain(unread).collect())
     }
 
     /// Returns the alarms that one earlier snapshot gives, by their paths. Adds the parts that have vanished to `gone`.
-    fn losses(
+    fn losses_since(
         &self,
         backup: &Backup<'_>,
         name: &str,
         earlier: &Snapshot,
         now: &Series<'_>,
         is_wanted: &dyn Fn(&str) -> bool,
-        gone: &mut BTreeMap<String, String>,
-    ) -> Result<BTreeMap<String, String>> {
+        gone: &mut BTreeMap<String, Loss>,
+    ) -> Result<BTreeMap<String, Loss>> {
         let old = [Series::new(backup.catalog.tool, name, earlier, backup.tree(earlier)?)];
         let (handle, time) = (backup.name_of(earlier), earlier.said(time::now()));
-        let say = |path: &str, why: &str| format!("{path} {why} (the snapshot {handle} has them: {time})");
+        let say = |path: &str, why: &str, rings| {
+            let text = format!("{path} {why} (the snapshot {handle} has them: {time})");
+            Loss { path: path.to_owned(), text, good: earlier.id.clone(), rings }
+        };
         let lasting = |tree: &Tree| self.measure("/", tree).lasting;
         // A part may have been removed on purpose, or renamed. It only rings if it has taken most of the backup along.
         let has_collapsed = loss::has_collapsed(lasting(&old[0].tree), lasting(&now.tree));
-        let mut alarms = BTreeMap::new();
-        for path in Layout::of(&old).parts.into_iter().map(|part| part.source) {
-            if now.tree.has(&path) {
-                if let (true, Verdict::Suspect(why)) = (is_wanted(&path), self.compare(&path, &old[0].tree, &now.tree))
-                {
-                    alarms.insert(path.clone(), say(&path, &why));
+        let mounted =
+            Vec::from_iter(self.mounted_in(now).map(|it| old[0].tonight(&it)).filter(|it| old[0].tree.has_data(it)));
+        let (mut alarms, mut before, mut after) =
+            (BTreeMap::<String, Loss>::new(), old[0].tree.clone(), now.tree.clone());
+        let parts = Layout::of(&old).parts.into_iter().map(|part| part.source);
+        // Inner paths come first, so that a folder only rings for what else it has lost.
+        for path in BTreeSet::from_iter(parts.chain(mounted.clone())).into_iter().rev() {
+            let (had, today) = (self.measure(&path, &before).lasting, now.tonight(&path));
+            let why = match after.has(&today) {
+                true if today != path => {
+                    let has = self.measure(&today, &after).lasting;
+                    loss::has_collapsed(had, has).then(|| format!("has {has} now, and had {had}"))
                 }
-            } else if now.tree.lacks(&path) && !is_dated(&path) {
-                let had = self.measure(&path, &old[0].tree).lasting;
-                let all = if has_collapsed && is_wanted(&path) { &mut alarms } else { &mut *gone };
-                if had.files > 0 {
-                    all.entry(path.clone()).or_insert_with(|| say(&path, &format!("is gone, and had {had}")));
-                }
+                true => match self.compare(&path, &before, &after) {
+                    Verdict::Suspect(why) => Some(why),
+                    _ => None,
+                },
+                false => (after.lacks(&path)
+                    && had.files > 0
+                    && (!is_dated(file_name(&path)) || before.nearest(&path).is_folder))
+                    .then(|| format!("is gone, and had {had}")),
+            };
+            let Some(why) = why else { continue };
+            let matters =
+                has_collapsed && !is_dated(&path) || after.has(&today) || mounted.iter().any(|it| is_in(it, &path));
+            if matters && is_wanted(&today) {
+                alarms.retain(|inner, _| !is_in(inner, &path));
+                alarms.insert(path.clone(), say(&path, &why, true));
+                before.remove(&path);
+                after.remove(&today);
+            } else if !after.has(&today) {
+                gone.entry(path.clone()).or_insert_with(|| say(&path, &why, false));
             }
         }
         Ok(alarms)

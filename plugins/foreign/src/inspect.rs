@@ -1,15 +1,18 @@
 //! `inspect`: says what a backup has and lacks, and writes the steps that restore and prove it.
 
+mod nights;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
 use crate::backup::{Access, Backup};
-use crate::catalog::{Catalog, Snapshot, Tool};
+use crate::catalog::{CONTAINER, Catalog, Snapshot, Tool};
 use crate::databases::Engine;
 use crate::outline::Outline;
 use crate::paths::{is_volume, parent, said};
+use crate::questions::{Question, Questions};
 use crate::shell;
 use crate::survey::{Contents, Hints, Lack, Survey};
 use crate::words::{count, list, plain, size};
@@ -73,7 +76,7 @@ pub(crate) struct Inspection {
     verdict: Verdict,
     /// The reason, unless the verdict is `inspected`.
     reason: String,
-    /// "restic", "borg" or "tar".
+    /// "restic", "borg" or "tar", which also copies plain folders.
     tool: String,
     /// A name for the backup that can be that of a file.
     name: String,
@@ -85,6 +88,8 @@ pub(crate) struct Inspection {
     found: Vec<Recognised>,
     /// The parts that the backup lacks.
     lacks: Vec<Lack>,
+    /// The open questions. The written steps fail while there are any.
+    questions: Vec<Question>,
     /// The steps that restore it, as TOML. They follow the table `[defaults.with."foreign/*"]`.
     restore: String,
     /// The steps that prove it, in the same way.
@@ -111,9 +116,16 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Inspection> {
 }
 
 fn inspect(machine: &Machine, wanted: &Wanted) -> Result<Inspection> {
-    let backup = Backup::open(machine, &wanted.repository, &wanted.access)?;
+    let mut access = wanted.access.clone();
+    access.by_contents = true;
+    let mut backup = Backup::open(machine, &wanted.repository, &access)?;
     let (catalog, tool) = (&backup.catalog, backup.catalog.tool.name().to_owned());
     let hosts = catalog.hosts();
+    let mut meant = catalog.snapshots.iter().filter(|it| wanted.name.is_empty() || it.host == wanted.name).peekable();
+    ensure!(
+        meant.peek().is_none() || !meant.all(|it| it.is_ours),
+        "runbook has made this backup itself: `runbook recover` restores it"
+    );
     if wanted.name.is_empty() && hosts.len() > 1 {
         let (reason, series) = (format!("the backup has several hosts: {}", list(&hosts)), series(&backup, &[])?);
         return Ok(Inspection { verdict: Verdict::NeedsName, reason, tool, series, ..Inspection::default() });
@@ -121,45 +133,81 @@ fn inspect(machine: &Machine, wanted: &Wanted) -> Result<Inspection> {
     let name = match (wanted.name.as_str(), hosts.first()) {
         ("", Some(host)) => (*host).to_owned(),
         ("", None) => name_of_archives(catalog),
+        (name, _) if name.len() == 12 && !hosts.contains(name) && hosts.contains(CONTAINER) => CONTAINER.to_owned(),
         (name, _) => name.to_owned(),
     };
-    let chosen = backup.newest(&name, &wanted.access.snapshot)?;
+    let mut nights = nights::Nights::new(&name, Questions::with(&wanted.hints.answers));
+    let mut focus = Vec::new();
+    loop {
+        backup = backup.sorted(&name, &access, &focus)?;
+        let chosen = backup.newest(&name, &access.snapshot)?;
+        if nights.pass_over_damage(&backup, &chosen, &mut access)? {
+            continue;
+        }
+        let contents = Contents::list(&backup, &name, &chosen)?.read(&backup, &wanted.hints)?;
+        let is_disk = wanted.name.is_empty() && chosen.iter().all(|it| it.is_tree && it.host.is_empty());
+        let title = contents.host_name.lines().next().filter(|_| is_disk).unwrap_or(&name).to_owned();
+        let mut survey = Survey::of(contents, &wanted.hints, nights.questions.clone())?;
+        // A large snapshot is listed again if its summary doesn't reach down to the mounts.
+        let mut sources = survey.mounts().filter_map(|it| survey.layout.source_of(&it.2.place));
+        if focus.is_empty()
+            && sources.any(|(at, path)| !survey.series[at].tree.has(&path) && !survey.series[at].tree.lacks(&path))
+        {
+            focus = [survey.mounted(true), vec!["/".to_owned()]].concat();
+            continue;
+        }
+        drop(sources);
+        if nights.go_back(&backup, &survey, &mut access)? {
+            continue;
+        }
+        survey.lacks.splice(..0, nights.lacks);
+        for id in Vec::from_iter(survey.questions.unused().cloned()) {
+            survey.lack(format!("answer {id}"), "it fits no question", "");
+        }
+        return report(&backup, &survey, &chosen, &title, &access, &nights.accept);
+    }
+}
+
+fn report(
+    backup: &Backup<'_>,
+    survey: &Survey<'_>,
+    chosen: &[&Snapshot],
+    name: &str,
+    access: &Access,
+    accept: &str,
+) -> Result<Inspection> {
+    let (left_out, mut packages) = (left_out(survey, chosen), BTreeSet::new());
+    let why = String::from_iter(left_out.iter().map(|it| format!("\n{}", it.found)));
     ensure!(
-        !chosen.iter().all(|snapshot| snapshot.is_ours),
-        "runbook has made this backup itself: restore it with `runbook new --from compose-host`, or with backup/restore"
+        !survey.layout.parts.is_empty() || survey.system.is_some(),
+        "the backup of {name} has nothing that a fresh host lacks{why}"
     );
-    let mut packages = BTreeSet::new();
     for snapshot in chosen.iter().filter(|snapshot| !snapshot.is_add_on()) {
         packages.extend(backup.try_key(snapshot)?);
     }
-    let contents = Contents::list(&backup, &name, &chosen)?.read(&backup, &wanted.hints)?;
-    let survey = Survey::of(contents, &wanted.hints)?;
-    ensure!(!survey.layout.parts.is_empty(), "the backup of {name} has nothing that a fresh host lacks");
-    let outline = Outline {
-        survey: &survey,
-        catalog,
-        chosen: &chosen,
-        name: &name,
-        packages: &packages,
-        snapshot: &wanted.access.snapshot,
-    };
+    let outline = Outline { survey, catalog: &backup.catalog, chosen, name, packages: &packages, access, accept };
     Ok(Inspection {
-        series: series(&backup, &survey.series)?,
-        found: recognised(&survey),
-        lacks: survey.lacks.iter().cloned().chain(left_out(&survey, &chosen)).collect(),
+        series: series(backup, &survey.series)?,
+        found: recognised(survey),
+        lacks: survey.lacks.iter().cloned().chain(left_out).collect(),
+        questions: survey.questions.open.clone(),
         restore: outline.restore(),
         prove: outline.prove(),
         packages: packages.iter().map(|package| (*package).to_owned()).collect(),
-        name: plain(&name, "-"),
-        tool,
+        name: plain(name, "-"),
+        tool: backup.catalog.tool.name().to_owned(),
         ..Inspection::default()
     })
 }
 
 fn name_of_archives(catalog: &Catalog) -> String {
-    match catalog.snapshots.last() {
+    // Archives give the name, unless there are only folders.
+    let all = Vec::from_iter(
+        catalog.snapshots.iter().filter(|it| !it.is_tree || catalog.snapshots.iter().all(|it| it.is_tree)),
+    );
+    match all.last() {
         Some(snapshot) if snapshot.member.is_some() => crate::catalog::HOME_ASSISTANT.to_owned(),
-        Some(snapshot) if catalog.series().len() == 1 && snapshot.series != "all" => plain(&snapshot.series, "-"),
+        Some(last) if all.iter().all(|it| it.series == last.series) && last.series != "all" => plain(&last.series, "-"),
         _ => "backup".to_owned(),
     }
 }
@@ -174,7 +222,9 @@ fn series(backup: &Backup<'_>, listed: &[crate::layout::Series<'_>]) -> Result<V
             (Some(read), ..) => Some(read.tree.nearest("/").bytes),
             (None, Some(member), _) => Some(member.bytes),
             (None, None, Some(bytes)) => Some(bytes),
-            _ if all.len() <= 10 && backup.catalog.tool != Tool::Tar => Some(backup.tree(last)?.nearest("/").bytes),
+            _ if all.len() <= 10 && backup.catalog.tool != Tool::Tar => {
+                crate::backup::failure(backup.tree(last))?.ok().map(|it| it.nearest("/").bytes)
+            }
             _ => None,
         };
         Ok(Listed {
@@ -201,7 +251,7 @@ fn recognised(survey: &Survey<'_>) -> Vec<Recognised> {
         let entry = survey.series[part.series].tree.nearest(&part.source);
         let is_moved = part.source != part.place && part.source != crate::paths::volume_folder(&part.place);
         let from = if is_moved && !part.source.contains("borgmatic") {
-            format!(", saved as {}", part.source)
+            format!(", saved as {}", survey.series[part.series].said(&part.source))
         } else {
             String::new()
         };
@@ -217,7 +267,7 @@ fn recognised(survey: &Survey<'_>) -> Vec<Recognised> {
     for files in survey.databases.iter().filter(|files| files.engine != Engine::Sqlite || files.is_hot) {
         let place = survey.layout.place_of(files.series, &files.source).unwrap_or_default();
         let how = match (files.is_hot, survey.is_replaced(&place)) {
-            (true, true) => "copied while it ran; a dump replaces it",
+            (true, true) => "copied while it ran; the recovery checks or replaces them",
             (true, false) => "copied while it ran",
             (false, _) => "copied while it was stopped",
         };
@@ -226,9 +276,26 @@ fn recognised(survey: &Survey<'_>) -> Vec<Recognised> {
     for load in &survey.loads {
         for (name, (dump, _)) in &load.dumps {
             let engine = dump.engine.map_or("", Engine::name);
-            let time = dump.time.get(..16).unwrap_or_default().replace('T', " ");
-            add(format!("{engine} dump"), format!("{name}, of {time} UTC, for {} of {}", load.service, load.project));
+            let time = time::format(dump.time)[..16].replace('T', " ");
+            add(
+                format!("{engine} dump"),
+                format!(
+                    "{} of {time} UTC, for {name} in {}/{}",
+                    crate::paths::file_name(&dump.source),
+                    survey.stacks[load.stack].project,
+                    load.service
+                ),
+            );
         }
+    }
+    for part in &survey.layout.superseded {
+        add(survey.series[part.series].said(&part.source), "superseded by a newer series".to_owned());
+    }
+    for name in survey.networks.keys() {
+        add(format!("network {name}"), "no stack makes it, so the recovery does".to_owned());
+    }
+    if let Some(disk) = &survey.system {
+        add("system".to_owned(), format!("the packages, users, settings and other folders of {disk}"));
     }
     for file in survey.sqlite.keys() {
         add("SQLite dump".to_owned(), format!("for {}", said(file)));
@@ -245,13 +312,22 @@ fn recognised(survey: &Survey<'_>) -> Vec<Recognised> {
 }
 
 fn left_out(survey: &Survey<'_>, chosen: &[&Snapshot]) -> Vec<Lack> {
-    let mut reasons: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for (part, why) in &survey.layout.left_out {
-        reasons.entry(why).or_default().push(&part.source);
+    let mut reasons: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (part, why) in survey
+        .layout
+        .left_out
+        .iter()
+        .filter(|it| survey.system.is_none() || survey.series[it.0.series].skipped.contains_key(&it.0.source))
+    {
+        reasons.entry(why).or_default().push(crate::selection::write(
+            chosen,
+            survey.series[part.series].snapshot,
+            &part.source,
+        ));
     }
-    let lack = |(why, paths): (&str, Vec<&str>)| Lack {
+    let lack = |(why, paths): (&str, Vec<String>)| Lack {
         what: "not restored".to_owned(),
-        found: format!("{}: {why}", list(paths)),
+        found: format!("{}: {why}", paths.join(", ")),
         advice: "to have a copy, give it another place with --into".to_owned(),
     };
     let add_ons: Vec<&str> = chosen.iter().filter(|it| it.is_add_on()).map(|it| it.series.as_str()).collect();

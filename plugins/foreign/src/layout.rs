@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::catalog::{HOME_ASSISTANT, Snapshot, Tool};
-use crate::paths::{append, below, file_name, is_in, is_volume, is_volume_name, join, parent};
+use crate::catalog::{CONTAINER, HOME_ASSISTANT, Snapshot, Tool};
+use crate::dates::{self, DAY};
+use crate::paths::{append, below, file_name, is_in, is_root, is_volume, is_volume_name, join, parent};
 use crate::shell::NOTES;
 use crate::tree::Tree;
 use crate::words::plain;
@@ -43,6 +44,17 @@ const SYSTEM: [&str; 24] = [
     "/var/tmp",
 ];
 
+pub(crate) fn is_shared_or_system(path: &str) -> bool {
+    SHARED.contains(&path) || SYSTEM.contains(&path)
+}
+
+/// True if a path in a backup may not be that of the host: it's relative, or that of a container or a temporary copy.
+pub(crate) fn is_movable(source: &str) -> bool {
+    let top = join("/", source.split('/').nth(1).unwrap_or_default());
+    !is_shared_or_system(&top)
+        || ["/mnt/source", "/mnt/volumes", "/mnt/restic", "/var/tmp"].iter().any(|it| is_in(source, it))
+}
+
 /// A snapshot with its files, and the places of those that don't go where they were saved from.
 #[derive(Debug, Clone)]
 pub(crate) struct Series<'a> {
@@ -52,6 +64,8 @@ pub(crate) struct Series<'a> {
     pub(crate) places: BTreeMap<String, String>,
     /// The paths whose places are only a guess.
     pub(crate) guessed: Vec<String>,
+    /// The paths that aren't restored, each with the reason.
+    pub(crate) skipped: BTreeMap<String, &'static str>,
     /// The paths that restic was asked to save.
     roots: Vec<String>,
 }
@@ -59,17 +73,73 @@ pub(crate) struct Series<'a> {
 impl<'a> Series<'a> {
     /// Finds the places that the snapshot itself tells.
     pub(crate) fn new(tool: Tool, name: &str, snapshot: &'a Snapshot, tree: Tree) -> Self {
-        let mut series = Self { snapshot, tree, places: BTreeMap::new(), guessed: Vec::new(), roots: Vec::new() };
+        let mut series = Self {
+            snapshot,
+            tree,
+            places: BTreeMap::new(),
+            guessed: Vec::new(),
+            skipped: BTreeMap::new(),
+            roots: Vec::new(),
+        };
         match (tool, &snapshot.member) {
             (_, Some(_)) if snapshot.series == HOME_ASSISTANT => {
                 series.set("/data", &join(HOME_ASSISTANT_FOLDER, "config"))
             }
             (_, Some(_)) => series.set("/", &join(HOME_ASSISTANT_FOLDER, &plain(&snapshot.series, "-"))),
             (Tool::Restic, None) => series.find_roots(),
-            (_, None) => series.find_loose_files(),
+            (_, None) => series.find_loose_files(tool),
+        }
+        // A reboot would empty it.
+        if series.tree.has_data("/tmp")
+            && series.place_of("/tmp") == "/tmp"
+            && !series.tree.all_in("/tmp").any(|it| it.0.contains("borgmatic"))
+        {
+            series.places.insert("/tmp".to_owned(), "/srv/from-tmp".to_owned());
         }
         series.find_volumes(name);
+        for path in &snapshot.without {
+            series.tree.remove(path);
+        }
+        if !snapshot.only.is_empty() {
+            series.tree.keep(&snapshot.only);
+        }
         series
+    }
+
+    /// Returns a path as `SERIES:/PATH`.
+    pub(crate) fn said(&self, source: &str) -> String {
+        format!("{}:{source}", self.snapshot.series)
+    }
+
+    /// Returns the paths that only differ from this one in their dates.
+    pub(crate) fn relatives(&self, source: &str) -> Vec<&str> {
+        let (family, depth) = (dates::family(source), source.matches('/').count());
+        let fixed = parent(family.split('*').next().unwrap_or_default());
+        let all = self.tree.all_in(fixed).map(|it| it.0).take_while(|_| family != source);
+        all.filter(|it| it.matches('/').count() == depth && dates::family(it) == family).collect()
+    }
+
+    /// Returns the name that a path of another night has in this one.
+    pub(crate) fn tonight(&self, source: &str) -> String {
+        let others = if self.tree.has(source) { Vec::new() } else { self.relatives(source) };
+        others.into_iter().max_by_key(|it| self.tree.nearest(it).time).unwrap_or(source).to_owned()
+    }
+
+    /// Returns the path that would go to a place, whether the snapshot has it or not.
+    pub(crate) fn source_for(&self, place: &str) -> String {
+        let moved = self.places.iter().rev().find_map(|(source, to)| Some(append(source, below(place, to)?)));
+        moved.unwrap_or_else(|| crate::paths::usual_path(place))
+    }
+
+    /// True if the folder at a place was saved, and not only something in it.
+    pub(crate) fn has_whole(&self, place: &str) -> bool {
+        let source = self.source_for(place);
+        self.tree.has_data(&source) && !self.is_on_the_way(&source)
+    }
+
+    /// Returns a folder that is named after the series.
+    pub(crate) fn own_folder(&self) -> String {
+        join("/srv", &plain(self.snapshot.job(), "-"))
     }
 
     pub(crate) fn set(&mut self, source: &str, place: &str) {
@@ -78,7 +148,7 @@ impl<'a> Series<'a> {
         self.places.insert(source.to_owned(), place.to_owned());
     }
 
-    fn guess(&mut self, source: &str, place: &str) {
+    pub(crate) fn guess(&mut self, source: &str, place: &str) {
         self.set(source, place);
         self.guessed.push(source.to_owned());
     }
@@ -102,17 +172,25 @@ impl<'a> Series<'a> {
             }
             // autorestic mounts each volume there.
             if self.snapshot.is_location && path == "/data" {
-                self.guess_volume(root, &self.snapshot.series);
+                self.guess_volume(root, self.snapshot.job());
+            } else if self.tree.nearest(root).is_file && parent(path) == "/" {
+                self.set(root, &append(&join("/srv/dumps", &plain(self.snapshot.job(), "-")), root));
+            } else if self.snapshot.host == CONTAINER && is_movable(path) {
+                self.guess(root, path);
             }
             self.roots.push(root.to_owned());
         }
     }
 
     /// Handles archives that were made inside a folder, and those of docker-volume-backup.
-    fn find_loose_files(&mut self) {
+    fn find_loose_files(&mut self, tool: Tool) {
         let top = self.tree.children("/");
         let is_file = |path: &&str| self.tree.nearest(path).is_file;
-        if top == ["/backup"] {
+        let is_of_host = match self.tree.nearest("/").is_implied {
+            true => top.iter().any(|path| SHARED.contains(path)) || !top.iter().any(is_file),
+            false => is_root(|path| self.tree.has(&join("/", path))),
+        };
+        if top == ["/backup"] && !self.tree.children("/backup").iter().any(|it| file_name(it).contains("compose.y")) {
             let mounts: Vec<String> = self.tree.children("/backup").into_iter().map(str::to_owned).collect();
             let has_compose = |tree: &Tree, mount: &str| {
                 tree.all_in(mount)
@@ -125,8 +203,13 @@ impl<'a> Series<'a> {
                     self.guess_volume(&mount, file_name(&mount));
                 }
             }
-        } else if top.iter().any(is_file) && !top.iter().any(|path| SHARED.contains(path)) {
-            self.guess("/", &join("/srv", &plain(&self.snapshot.series, "-")));
+        } else if !is_of_host {
+            self.guess("/", &self.own_folder());
+        } else if tool == Tool::Tar && !self.tree.has("/etc/passwd") {
+            let is_relative = |path: &&str| is_movable(path) && !is_file(path) && !self.tree.nearest(path).is_implied;
+            for path in Vec::from_iter(top.into_iter().filter(is_relative).map(str::to_owned)) {
+                self.guess(&path, &if dates::family(&path) == path { path.clone() } else { self.own_folder() });
+            }
         }
     }
 
@@ -136,7 +219,8 @@ impl<'a> Series<'a> {
         for path in self.tree.named(|name| name == "_data") {
             let volume = file_name(parent(path));
             let is_dockers = !["containers/storage", "zerobyte", "/_data/"].iter().any(|other| path.contains(other));
-            if file_name(parent(parent(path))) == "volumes" && is_dockers && is_volume_name(volume) {
+            let is_alone = self.tree.children(parent(path)).len() == 1 && is_movable(path);
+            if (is_alone || file_name(parent(parent(path))) == "volumes") && is_dockers && is_volume_name(volume) {
                 found.push((path.to_owned(), volume.to_owned()));
             }
         }
@@ -175,19 +259,26 @@ impl<'a> Series<'a> {
         };
         let (folder, name) = (parent(source), file_name(source));
         let leads_to_a_place = self.places.keys().any(|path| is_in(path, source));
-        if holds_volumes(folder) && has(source, "opts.json") {
+        if let Some(why) = self.skipped.get(source) {
+            Some(why)
+        } else if holds_volumes(folder) && has(source, "opts.json") {
             Some("a volume whose data are on a share or another disk")
         } else if leads_to_a_place {
             None
         } else if holds_volumes(folder)
             || holds_volumes(parent(folder))
             || self.snapshot.member.is_some() && source == place
+            || folder == "/var/lib/docker/volumes"
             || name == "bootstrap" && folder.ends_with("borgmatic")
         {
             Some("")
-        } else if holds_volumes(&join(folder, "volumes")) && has(folder, "image") {
+        } else if holds_volumes(&join(folder, "volumes")) && has(folder, "image")
+            || is_in(place, "/var/lib/docker") && place != "/var/lib/docker"
+        {
             Some("Docker's own files")
         } else if SYSTEM.iter().any(|system| is_in(place, system))
+            || self.tree.has("/etc/passwd")
+                && runbook_backup_core::machine::is_among("/swap* /vmlinuz* /initrd* /var/spool", place)
             || place == "/etc" && has(source, "passwd")
             || parent(place) == "/var/lib" && (has(folder, "dpkg") || has(folder, "rpm"))
         {
@@ -213,6 +304,8 @@ pub(crate) struct Layout {
     pub(crate) parts: Vec<Part>,
     /// The parts that aren't restored, with the reason.
     pub(crate) left_out: Vec<(Part, &'static str)>,
+    /// The parts whose places get the data of a newer series.
+    pub(crate) superseded: Vec<Part>,
 }
 
 impl Layout {
@@ -241,11 +334,22 @@ impl Layout {
             self.left_out.extend((!reason.is_empty() && !is_bootstrap).then_some((part, reason)));
             return;
         }
-        let holds_a_place = series.places.keys().any(|path| path != source && is_in(path, source));
+        let mut inner = series
+            .places
+            .keys()
+            .chain(series.skipped.keys())
+            .filter(|it| series.tree.has(it))
+            .chain(&series.snapshot.only)
+            .chain(&series.snapshot.without);
+        let holds_a_place = inner.any(|path| path != source && is_in(path, source)) || place == "/var/lib/docker";
         let is_shared = SHARED.contains(&place.as_str()) || parent(&place) == "/home";
         let is_split = holds_a_place || is_shared || series.is_on_the_way(source);
         let is_too_full_to_split = entry.is_partial && !holds_a_place && place != "/";
-        if !entry.is_folder || !is_split || is_volume(&place) && is_volume_name(&place) || is_too_full_to_split {
+        if !entry.is_folder
+            || !is_split
+            || is_volume_name(&place) && series.snapshot.only.iter().all(|it| is_in(source, it))
+            || is_too_full_to_split
+        {
             found.push(part);
         } else {
             if entry.is_partial {
@@ -263,14 +367,44 @@ impl Layout {
             let outer = self.parts[at].clone();
             let (tree, rest) = (&all[outer.series].tree, below(&part.place, &outer.place).unwrap_or_default());
             let same = tree.get(&append(&outer.source, rest)).filter(|entry| entry.files > 0);
-            if outer.series <= part.series && (rest.is_empty() || same.is_some()) {
-                return;
+            let (own, is_newer) = (&all[part.series], outer.series <= part.series);
+            if same.is_some() && is_newer
+                || own.tree.nearest(&part.source).files == 0 && (rest.is_empty() || same.is_some())
+            {
+                // One of a night's jobs may save a folder that the other excludes.
+                let is_same_night = (all[outer.series].snapshot.time - own.snapshot.time).abs() < DAY / 2;
+                let is_excluded = |path: &&str| {
+                    let theirs = append(&append(&outer.source, rest), below(path, &part.source).unwrap_or_default());
+                    own.tree.nearest(path).is_folder
+                        && own.tree.has_data(path)
+                        && (tree.lacks(&theirs) || tree.nearest(&theirs).files == 0)
+                };
+                let inner = own
+                    .tree
+                    .all_in(&part.source)
+                    .map(|it| it.0)
+                    .filter(|_| is_same_night && outer.series != part.series)
+                    .filter(is_excluded);
+                for source in runbook_backup_core::paths::outermost(inner) {
+                    self.insert(
+                        all,
+                        Part { series: part.series, source: source.to_owned(), place: own.place_of(source) },
+                    );
+                }
+                return self.superseded.push(part);
             }
             let entry = tree.nearest(&outer.source);
             if !rest.is_empty() && (entry.is_partial || !entry.is_folder || is_volume(&outer.place)) {
                 return self.left_out.push((part, "its place is inside another part"));
             }
             self.parts.remove(at);
+            if same.is_some() && rest.matches('/').count() <= 1 {
+                self.superseded.push(Part {
+                    series: outer.series,
+                    source: append(&outer.source, rest),
+                    place: part.place.clone(),
+                });
+            }
             for child in tree.children(&outer.source).into_iter().filter(|_| !rest.is_empty()) {
                 let (source, place) = (child.to_owned(), join(&outer.place, file_name(child)));
                 let is_replaced = place == part.place;
@@ -294,10 +428,16 @@ impl Layout {
     /// Adds a path that would be left out, because a stack needs it.
     pub(crate) fn add(&mut self, all: &[Series<'_>], place: &str) {
         let is_free = !self.parts.iter().any(|part| crate::paths::overlap(&part.place, place));
-        let found = self.left_out.iter().find_map(|(part, _)| {
-            let source = append(&part.source, below(place, &part.place)?);
-            all[part.series].tree.has(&source).then(|| Part { series: part.series, source, place: place.to_owned() })
-        });
+        let found = self.left_out.iter().filter(|(it, _)| !all[it.series].skipped.contains_key(&it.source)).find_map(
+            |(part, _)| {
+                let source = append(&part.source, below(place, &part.place)?);
+                all[part.series].tree.has(&source).then(|| Part {
+                    series: part.series,
+                    source,
+                    place: place.to_owned(),
+                })
+            },
+        );
         self.parts.extend(found.filter(|_| is_free));
     }
 }

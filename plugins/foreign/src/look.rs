@@ -47,7 +47,11 @@ pub(crate) struct Seen {
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Seen> {
     let machine = Machine::target("host")?;
-    let backup = Backup::open(&machine, &wanted.repository, &wanted.access)?;
+    let backup = Backup::open(&machine, &wanted.repository, &wanted.access)?.sorted(
+        &wanted.name,
+        &wanted.access,
+        &wanted.expected.mounted,
+    )?;
     let mut chosen = backup.newest(&wanted.name, &wanted.access.snapshot)?;
     if let Some(unknown) = wanted.series.iter().find(|name| !chosen.iter().any(|it| it.is_of(name))) {
         fail!("the backup has no series {unknown}, only {}", list(chosen.iter().map(|it| &it.series)));
@@ -56,7 +60,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Seen> {
     let (now, name, mut alarms) = (time::now(), &wanted.name, Vec::new());
     for snapshot in &chosen {
         backup.try_key(snapshot)?;
-        if !snapshot.is_add_on() && !wanted.expected.earlier(&backup, name, snapshot)?.is_empty() {
+        if !snapshot.is_add_on() && (snapshot.is_tree || !wanted.expected.earlier(&backup, name, snapshot)?.is_empty())
+        {
             let series = Series::new(backup.catalog.tool, name, snapshot, backup.tree(snapshot)?);
             alarms.extend(wanted.expected.alarms(&backup, name, &series, &|_| true)?);
         }

@@ -37,8 +37,9 @@ fn as_night(it: &Snapshot) -> snapshots::Snapshot {
     snapshots::Snapshot::of(&id, &time::format(it.time), "", &[])
 }
 
-pub(crate) fn converge(Wanted { repository, access, name, query }: Wanted) -> Result<Answer> {
+pub(crate) fn converge(Wanted { repository, mut access, name, query }: Wanted) -> Result<Answer> {
     let (machine, (only, path), mut answer) = (Machine::target("host")?, query.subject(), Answer::default());
+    access.by_contents = true;
     let (backup, mut meant) = (Backup::open(&machine, &repository, &access)?, Vec::new());
     for snapshot in backup.catalog.of_host(&name).filter(|_| only.is_none_or(|it| it == name)) {
         meant.extend(dates::is_meant(&as_night(snapshot), &query.night, time::now())?.then_some(snapshot));
@@ -88,7 +89,7 @@ fn recipe(name: &str, snapshot: &Snapshot, path: &str, query: &Query) -> Recipe 
         (folder, _) => join(folder, file_name(path)),
     };
     let with = json!({
-        "name": name, "snapshot": snapshot.handle, "existing": "refuse", "into": { format!("{}:{path}", snapshot.series): to },
+        "name": name, "snapshot": snapshot.handle, "existing": "refuse", "by_contents": true, "into": { format!("{}:{path}", snapshot.series): to },
         "accept": if query.accept { &snapshot.handle } else { "" },
     });
     let steps = vec![json!({ "id": "restore", "uses": "foreign/restore", "with": with, "inherits": ["key"] })];

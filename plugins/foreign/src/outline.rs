@@ -1,20 +1,38 @@
 //! Writes the steps that restore and prove a backup.
 
+mod stacks;
 mod toml;
 
 use std::collections::BTreeSet;
 
 use runbook_sdk::prelude::*;
 
-use self::toml::{Steps, literal};
+use self::toml::{Steps, data, literal};
+use crate::backup::Access;
 use crate::catalog::{Catalog, Snapshot};
-use crate::databases::{Dump, Engine};
+use crate::databases::Engine;
 use crate::layout::HOME_ASSISTANT_FOLDER;
-use crate::paths::{file_name, is_in, is_volume, parent, said, volume_folder};
+use crate::paths::{is_in, is_volume, volume_folder};
 use crate::selection::{self, Item};
-use crate::stacks::Stack;
-use crate::survey::{Load, Needs, Survey};
-use crate::words::{list, plain};
+use crate::survey::Survey;
+use crate::words::plain;
+
+/// The Compose file with the mounts that a stack's own files don't name.
+pub(crate) const ADDED: &str = "runbook-mounts.yaml";
+
+/// The input of the recovery.
+const EXISTING: &str = r#"
+[inputs.existing]
+default = "ask"
+description = "If a stack's folder has other data here: ask (stop), keep, or replace (move them aside)"
+"#;
+
+pub(crate) fn unanswered(questions: &[String]) -> String {
+    format!(
+        "These questions are open. Run `runbook inspect` again, at a terminal or with --answer:\n{}",
+        questions.join("\n")
+    )
+}
 
 pub(crate) struct Outline<'a> {
     pub(crate) survey: &'a Survey<'a>,
@@ -23,14 +41,40 @@ pub(crate) struct Outline<'a> {
     pub(crate) name: &'a str,
     /// The packages that read the backup.
     pub(crate) packages: &'a BTreeSet<&'static str>,
-    /// The snapshot or day that the user has chosen.
-    pub(crate) snapshot: &'a str,
+    /// The snapshots that the user has chosen.
+    pub(crate) access: &'a Access,
+    /// The snapshot whose losses the user has accepted.
+    pub(crate) accept: &'a str,
 }
 
 impl Outline<'_> {
-    fn begin(&self, snapshot: &str, needs_sqlite: bool) -> Steps {
-        let mut steps = Steps::default();
-        steps.keys(&[("name", literal(self.name)), ("snapshot", literal(snapshot))]);
+    fn open_questions(&self) -> Vec<String> {
+        self.survey.questions.open.iter().map(|it| it.text.clone()).collect()
+    }
+
+    fn begin(&self, is_recovery: bool, needs_sqlite: bool) -> Steps {
+        let (mut steps, Access { snapshot, pass_over, earlier, .. }) = (Steps::default(), self.access);
+        steps.keys(&[
+            ("name", literal(self.name)),
+            ("by_contents", json!(true)),
+            ("accept", literal(self.accept)),
+            ("pass_over", data(json!(pass_over))),
+        ]);
+        if is_recovery {
+            steps.keys(&[("snapshot", literal(snapshot)), ("earlier", data(json!(earlier)))]);
+        }
+        steps.keys(&[("mounted", data(json!(self.survey.mounted(false))))]);
+        if is_recovery {
+            steps.append(EXISTING);
+        }
+        if is_recovery && !self.open_questions().is_empty() {
+            steps.add(
+                "questions",
+                "core/assert",
+                &[],
+                &[("that", json!(false)), ("message", literal(&unanswered(&self.open_questions())))],
+            );
+        }
         let packages: Vec<&str> = self.packages.iter().copied().chain(needs_sqlite.then_some("sqlite3")).collect();
         if !packages.is_empty() {
             steps.add("tools", "core/package", &[], &[("names", json!(packages))]);
@@ -50,7 +94,8 @@ impl Outline<'_> {
 
     pub(crate) fn restore(&self) -> String {
         let survey = self.survey;
-        let mut steps = self.begin(self.snapshot, !survey.sqlite.is_empty());
+        let mut steps = self.begin(true, !survey.sqlite.is_empty());
+        let system = survey.system.as_ref().map(|disk| self.add_system(&mut steps, disk));
         let has_volumes = survey.layout.parts.iter().any(|part| is_volume(&part.place));
         if has_volumes || !survey.stacks.is_empty() || survey.home_assistant.is_some() {
             let why = json!("Without the right key, nothing can be restored, so it's checked first");
@@ -62,27 +107,81 @@ impl Outline<'_> {
             );
             add_docker(&mut steps);
         }
-        steps.add("restored", "foreign/restore", &[("timeout", json!("24h"))], &self.restore_inputs());
-
-        // Stacks that ask a question come last, so that a "no" keeps no other from starting.
-        let mut stacks: Vec<(&Stack, Needs)> = survey.stacks.iter().map(|stack| (stack, survey.needs(stack))).collect();
-        stacks.sort_by_key(|(_, needs)| !needs.own.is_empty());
+        stacks::add_preparation(&mut steps, survey);
+        if !survey.layout.parts.is_empty() {
+            let mut inputs = self.restore_inputs();
+            inputs.retain(|it| it.0 != "left_out" || system.is_none());
+            inputs.retain(|it| it.0 != "inspected" || system.is_none());
+            steps.add("restored", "foreign/restore", &[("timeout", json!("24h"))], &inputs);
+        }
         if let Some(version) = &survey.home_assistant {
             add_home_assistant(&mut steps, version);
         }
-        for (stack, needs) in
-            stacks.iter().filter(|(stack, _)| stack.started().next().is_some() || stack.names_other_files)
-        {
-            self.add_stack(&mut steps, stack, needs);
+        stacks::add_all(&mut steps, survey);
+        if let Some(with) = system {
+            steps.add("services", "backup/start-system", &[("timeout", json!("1h"))], &with);
         }
         steps.into_text()
+    }
+
+    /// Adds the steps that restore the system of an old disk, and returns the inputs of the one that starts it.
+    fn add_system(&self, steps: &mut Steps, disk: &str) -> [(&'static str, Value); 3] {
+        steps.append("\n[inputs.without]\ndefault = []\ndescription = \"Packages, units and paths to go without, or ssh, sudo, firewall\"\n");
+        steps.append(
+            "\n[inputs.old_host_is_gone]\ndefault = false\ndescription = \"Take over its name and its keys\"\n",
+        );
+        let (name, layout) = (plain(self.name, "-"), &self.survey.layout);
+        let choices = [
+            ("name", json!(format!("disk_{name}"))),
+            ("without", json!("{{ inputs.without }}")),
+            ("old_host_is_gone", json!("{{ inputs.old_host_is_gone }}")),
+        ];
+        // Only root can read that folder, as it can the disk.
+        let key =
+            [("repository", json!(format!("/var/lib/runbook-backup/disk_{name}.restic"))), ("password", json!("none"))];
+        let of_docker = layout
+            .parts
+            .iter()
+            .filter_map(|it| it.source.split_once("/volumes/").filter(|_| is_volume(&it.place)))
+            .map(|it| it.0);
+        let skipped = self.survey.series.iter().flat_map(|it| it.skipped.keys()).map(String::as_str);
+        let exclude =
+            layout.parts.iter().map(|it| it.source.as_str()).chain(of_docker).chain(skipped).chain(["/var/lib/docker"]);
+        let own = [
+            choices[0].clone(),
+            ("disk", literal(disk)),
+            ("exclude", data(json!(runbook_backup_core::paths::outermost(exclude)))),
+        ];
+        let (timeout, confirm) = (
+            ("timeout", json!("24h")),
+            json!("This can't be undone, except by installing the machine anew. Restore it?"),
+        );
+        steps.add(
+            "system_tools",
+            "core/package",
+            &[],
+            &[("names", json!(["restic", "systemd-container"])), ("recommends", json!(false))],
+        );
+        steps.add("backup_tools", "system/backup-tools", &[], &key[..1]);
+        steps.add("old_system", "backup/save-disk", std::slice::from_ref(&timeout), &[&key[..], &own].concat());
+        steps.add(
+            "system",
+            "backup/restore-system",
+            &[timeout, ("confirm.text", confirm)],
+            &[&key[..], &choices].concat(),
+        );
+        choices
     }
 
     fn restore_inputs(&self) -> Vec<(&'static str, Value)> {
         let Survey { series, layout, loads, sqlite, .. } = self.survey;
         let write = |item: &Item<'_>| selection::write(self.chosen, item.snapshot, &item.source);
+        let (with_files, loads): (Vec<_>, Vec<_>) = loads.iter().partition(|it| it.files.is_some());
         let mut items = selection::of_layout(series, layout);
-        items.retain(|item| !loads.iter().any(|load| is_in(&item.place, &load.data)));
+        items.retain(|item| {
+            !self.survey.present.iter().any(|it| is_in(&item.place, it))
+                && !loads.iter().any(|load| is_in(&item.place, &load.data))
+        });
 
         let (mut paths, mut volumes, mut into) = (Vec::new(), Vec::new(), serde_json::Map::new());
         for item in &items {
@@ -102,86 +201,48 @@ impl Outline<'_> {
         let left_out: BTreeSet<String> = skipped.chain(add_ons).chain(unused.iter().map(write)).collect();
         let inspected = series.iter().map(|it| (it.snapshot.id.clone(), json!(it.tree.nearest("/").amount().room())));
         vec![
-            ("existing", json!("keep")),
+            ("existing", json!("{{ inputs.existing }}")),
             ("paths", paths.into()),
             ("volumes", volumes.into()),
             ("into", into.into()),
             ("empty", loads.iter().map(|load| literal(&load.data)).collect()),
+            ("server_files", with_files.iter().map(|load| literal(&load.data)).collect()),
+            ("present", data(json!(self.survey.present))),
+            (
+                "notes",
+                self.survey
+                    .lacks
+                    .iter()
+                    .filter(|it| !it.found.starts_with("no digest"))
+                    .map(|it| literal(&format!("{}: {}", it.what, it.found)))
+                    .collect(),
+            ),
             ("sqlite", sqlite.iter().map(|(file, dump)| (file.clone(), literal(dump))).collect()),
             ("left_out", left_out.iter().map(|path| literal(path)).collect()),
             ("inspected", inspected.collect()),
         ]
     }
 
-    /// Adds the steps of a stack. If one fails, the rest of that stack is skipped, and the other stacks go on.
-    fn add_stack(&self, steps: &mut Steps, stack: &Stack, needs: &Needs) {
-        let loads: Vec<&Load> = self.survey.loads.iter().filter(|load| load.project == stack.project).collect();
-        let (id, mut earlier) = (plain(&stack.project, "_"), None::<String>);
-        let mut add = |suffix: &str, uses: &str, with: &[(&str, Value)]| {
-            let mut keys = vec![("on_failure", json!("continue"))];
-            match &earlier {
-                Some(earlier) => {
-                    keys.push(("unless", json!(format!("steps.{earlier}.outcome in ['failed', 'skipped']"))))
-                }
-                None if needs.own.is_empty() => {}
-                None => {
-                    let lacking = list(needs.own.iter().map(|place| said(place)));
-                    let text = literal(&format!("The backup lacks {lacking}. Start {} without?", stack.project));
-                    keys.push(("confirm", json!({ "text": text, "type": "empty" })));
-                }
-            }
-            earlier = Some(steps.add(&format!("{id}{suffix}"), uses, &keys, with));
-        };
-        let up = |services: Vec<&String>| {
-            [
-                ("path", literal(&stack.folder)),
-                ("project", literal(if stack.project == file_name(&stack.folder) { "" } else { &stack.project })),
-                ("services", services.into_iter().map(|name| literal(name)).collect()),
-                ("new_volumes", needs.own.iter().map(|place| literal(place)).collect()),
-            ]
-        };
-        if !loads.is_empty() {
-            add("_servers", "compose/up", &up(loads.iter().map(|load| &load.service).collect()));
-        }
-        for load in loads {
-            let dumps = load.dumps.iter().map(|(name, (_, place))| (name.clone(), literal(&Dump::pattern(place))));
-            let with = [
-                ("project", literal(&load.project)),
-                ("service", literal(&load.service)),
-                ("data", literal(&load.data)),
-                ("dumps", dumps.collect()),
-            ];
-            add(&format!("_{}_dumps", plain(&load.service, "_")), "foreign/load", &with);
-        }
-        let has_tools = stack.services.iter().any(|service| service.makes_backups());
-        add("", "compose/up", &up(stack.started().filter(|_| has_tools).map(|service| &service.name).collect()));
-    }
-
     pub(crate) fn prove(&self) -> String {
-        let Survey { series, loads, databases, sqlite, .. } = self.survey;
+        let Survey { series, databases, sqlite, .. } = self.survey;
         let mut steps =
-            self.begin("", !sqlite.is_empty() || databases.iter().any(|files| files.engine == Engine::Sqlite));
+            self.begin(false, !sqlite.is_empty() || databases.iter().any(|files| files.engine == Engine::Sqlite));
         let used = self.used_series();
         let snapshots = series.iter().map(|it| it.snapshot).filter(|it| used.contains(it.series.as_str()));
         let days = snapshots.map(|snapshot| self.catalog.patience(snapshot)).max().unwrap_or(2);
         let with = [("series", self.series_input()), ("max_age", json!(format!("{days}d")))];
         steps.add("fresh", "foreign/look", &[("on_failure", json!("continue"))], &with);
 
-        let mut dumps = serde_json::Map::new();
-        for load in loads.iter().filter(|load| !load.image.is_empty()) {
-            for (dump, _) in load.dumps.values() {
-                // borgmatic's folder has a new name each night.
-                let pattern = Dump::pattern(&dump.source);
-                let fixed = dump.server.as_ref().and_then(|_| pattern.strip_prefix(parent(parent(parent(&pattern)))));
-                dumps.insert(fixed.map_or_else(|| pattern.clone(), |rest| format!("*{rest}")), literal(&load.image));
-            }
-        }
         let is_shared = |(name, value): &(&str, Value)| {
             ["paths", "volumes", "into", "empty", "left_out"].contains(name) && !toml::is_empty(value)
         };
         let recovery = self.restore_inputs().into_iter().filter(is_shared);
-        let with =
-            [("dumps", dumps.into()), ("recovery", recovery.collect()), ("recovery_snapshot", literal(self.snapshot))];
+        let with = [
+            ("unanswered", data(json!(self.open_questions()))),
+            ("servers", stacks::trials(self.survey)),
+            ("recovery", recovery.collect()),
+            ("recovery_snapshot", literal(&self.access.snapshot)),
+        ];
         steps.add("proven", "foreign/prove", &[("timeout", json!("24h"))], &with);
         steps.into_text()
     }

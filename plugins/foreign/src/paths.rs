@@ -72,3 +72,32 @@ mod tests {
         assert_eq!([join("/srv/app", "../x/./y/"), join("/srv", "/../etc")], ["/srv/x/y", "/etc"]);
     }
 }
+
+/// True if a folder is the root of a host, or a part of that. `has` looks for a relative path in it.
+pub(crate) fn is_root(has: impl Fn(&str) -> bool) -> bool {
+    let is_stack = crate::stacks::FILES.into_iter().any(&has);
+    has("etc/passwd") || !is_stack && ["home", "srv", "opt", "mnt", "root", "usr", "var/lib"].into_iter().any(&has)
+}
+
+/// Returns the path of a place, with volumes in their usual folder.
+pub(crate) fn usual_path(place: &str) -> String {
+    match place.split_once('/').unwrap_or((place, "")) {
+        ("", _) => place.to_owned(),
+        (volume, rest) => join(&volume_folder(volume), rest),
+    }
+}
+
+/// The reverse of [`usual_path`].
+pub(crate) fn place_at(path: &str) -> String {
+    let in_volume = below(path, VOLUMES).and_then(|it| it.strip_prefix('/')?.split_once("/_data"));
+    in_volume.map_or_else(|| path.to_owned(), |(volume, rest)| format!("{volume}{rest}"))
+}
+
+/// Returns the way from a folder to a path.
+pub(crate) fn relative(path: &str, folder: &str) -> String {
+    match below(path, folder) {
+        Some(rest) => format!(".{rest}"),
+        None if folder == "/" => path.to_owned(),
+        None => format!("../{}", relative(path, parent(folder))),
+    }
+}

@@ -1,5 +1,7 @@
 //! `prove`: restores a whole backup into a scratch folder, and tries its databases.
 
+mod servers;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_backup_core::paths::{matches, outermost};
@@ -34,6 +36,12 @@ pub(crate) struct Wanted {
     /// Dumps that are loaded, each into a container of an image without a network: { "*/dumps/db-*.sql.gz" = "postgres:16" }.
     #[input(default)]
     dumps: BTreeMap<String, String>,
+    /// Servers that come back as with `foreign/load`, each in a container without a network. Their places are those of `recovery`.
+    #[input(default)]
+    servers: BTreeMap<String, servers::Trial>,
+    /// The questions that the inspection has left open. The test fails for them.
+    #[input(default)]
+    unanswered: Vec<String>,
     /// Folders of databases that were running when they were copied, and of which only the files are checked.
     #[input(default)]
     data_only: Vec<String>,
@@ -74,7 +82,11 @@ pub(crate) fn note(name: &str) -> String {
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     let machine = Machine::target("host")?;
-    let mut backup = Backup::open(&machine, &wanted.repository, &wanted.access)?;
+    let mut backup = Backup::open(&machine, &wanted.repository, &wanted.access)?.sorted(
+        &wanted.name,
+        &wanted.access,
+        &wanted.expected.mounted,
+    )?;
     backup.is_urgent = false;
     let mut chosen = backup.newest(&wanted.name, &wanted.access.snapshot)?;
     let only = wanted.paths.iter().map(|path| selection::find(&chosen, path)).collect::<Result<Vec<_>>>()?;
@@ -83,9 +95,18 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     let mut all = Contents::list(&backup, &wanted.name, &chosen)?.series;
     let is_of_newest = only.is_empty() && wanted.access.snapshot.is_empty();
     let misfit = if is_of_newest { misfit(&backup, &wanted, &all, &chosen) } else { Ok(None) };
+    let mut items = wanted.recovery.as_ref().and_then(|it| it.items(&chosen).ok()).unwrap_or_default();
+    selection::follow_dates(&all, &mut items);
+    let fit = selection::check_items(&all, &mut items);
     // A series that newer ones have replaced plays no part in a recovery.
     let used: Vec<&str> = Layout::of(&all).parts.iter().map(|part| all[part.series].snapshot.id.as_str()).collect();
-    all.retain(|series| !only.is_empty() || used.contains(&series.snapshot.id.as_str()));
+    all.retain(|series| {
+        !only.is_empty()
+            || match items.is_empty() {
+                true => used.contains(&series.snapshot.id.as_str()),
+                false => items.iter().any(|it| it.snapshot == series.snapshot),
+            }
+    });
     let oldest = all.last().context(format!("the backup of {} has nothing to restore", wanted.name))?.snapshot;
 
     let stage = append(&wanted.scratch, &format!("/.runbook-unpacking-{}", plain(&wanted.name, "-")));
@@ -97,13 +118,17 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
     for series in &all {
         let mut sources: Vec<&str> =
             only.iter().filter(|(it, _)| *it == series.snapshot).map(|(_, path)| path.as_str()).collect();
+        // A plain folder may be a whole disk, or have the archives, too.
+        if only.is_empty() && series.snapshot.is_tree && fit.is_ok() {
+            sources.extend(items.iter().filter(|it| it.snapshot == series.snapshot).map(|it| it.source.as_str()));
+        }
         sources.extend(sources.is_empty().then_some("/"));
         let is_wanted = |path: &str| sources.iter().any(|source| overlap(path, source));
         alarms.extend(wanted.expected.alarms(&backup, &wanted.name, series, &is_wanted)?);
 
         let (root, mut finding) = (format!("{stage}/0"), Finding::Verified);
         calls = calls.then("make_stage").arg(&stage).and(backup.choose(series.snapshot));
-        let checks = database_checks(series, &sources, &root, &wanted, &mut findings);
+        let checks = database_checks(series, &sources, &root, &wanted, &items, &mut findings);
         if room_and_files(series, &sources)?.0 > free - free / 10 {
             sources = database_files(series, &wanted).into_iter().filter(|path| is_wanted(path)).collect();
             finding = Finding::FilesOnly("`scratch` lacks the room, so they were only read".to_owned());
@@ -154,6 +179,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
                 "the written recovery no longer fits the backup: {why}. `runbook inspect` writes both runbooks again"
             );
         }
+        ensure!(wanted.unanswered.is_empty(), "{}", crate::outline::unanswered(&wanted.unanswered));
+        for (name, server) in &wanted.servers {
+            let stage =
+                append(&wanted.scratch, &format!("/.runbook-{}-{}", plain(&wanted.name, "-"), plain(name, "-")));
+            proven.tables +=
+                server.run(&backup, &all, &items, &stage).context(format!("test restore of the server {name}"))? as u64;
+        }
         Ok(findings)
     });
     let (evidence, no_evidence) = (backup.evidence(oldest)?, bare.look_command(Job::default())?);
@@ -199,7 +231,8 @@ fn judge(ended: Ended, wanted: &Wanted, expected: u64, proven: &mut Proven) -> R
     let values =
         |word: &str| said.iter().filter_map(|line| line.strip_prefix(word)).map(str::to_owned).collect::<Vec<_>>();
     let sum = |word: &str| values(word).iter().filter_map(|number| number.parse::<u64>().ok()).sum::<u64>();
-    let files = sum("files ");
+    let (files, unread) = (sum("files "), values("warning: missing or incomplete"));
+    ensure!(unread.is_empty(), "some files can't be read");
     ensure!(files == expected, "the backup lists {expected} files, but {files} came back");
     let tried = values("tried ");
     let missing: Vec<&String> = wanted.dumps.keys().filter(|pattern| !tried.contains(pattern)).collect();
@@ -209,7 +242,14 @@ fn judge(ended: Ended, wanted: &Wanted, expected: u64, proven: &mut Proven) -> R
 }
 
 /// Returns the calls that try the databases of a snapshot, and adds those that can't be tried to the findings.
-fn database_checks(series: &Series<'_>, sources: &[&str], root: &str, wanted: &Wanted, findings: &mut Findings) -> Job {
+fn database_checks(
+    series: &Series<'_>,
+    sources: &[&str],
+    root: &str,
+    wanted: &Wanted,
+    items: &[selection::Item<'_>],
+    findings: &mut Findings,
+) -> Job {
     let is_restored = |path: &str| sources.iter().any(|source| is_in(path, source));
     let dumps: Vec<_> = databases::find_dumps(0, series).into_iter().filter(|dump| is_restored(&dump.source)).collect();
     let sqlite_dumps: Vec<_> = dumps.iter().filter(|dump| dump.engine == Some(Engine::Sqlite)).collect();
@@ -220,10 +260,15 @@ fn database_checks(series: &Series<'_>, sources: &[&str], root: &str, wanted: &W
     }
     for files in databases::find_files(0, series).into_iter().filter(|files| is_restored(&files.source)) {
         let has_dump = sqlite_dumps.iter().any(|dump| dump.name == dates::stem(file_name(&files.source)));
+        let mut places = items
+            .iter()
+            .filter(|it| it.snapshot == series.snapshot)
+            .filter_map(|it| Some(append(&it.place, crate::paths::below(&files.source, &it.source)?)));
+        let is_tried = places.any(|place| wanted.servers.values().any(|it| is_in(&place, &it.data)));
         match files.engine {
             Engine::Sqlite if has_dump => {}
             Engine::Sqlite => calls.add("check_sqlite", [root, &files.source]),
-            engine if files.is_hot && wanted.dumps.is_empty() => {
+            engine if files.is_hot && wanted.dumps.is_empty() && !is_tried => {
                 let why = format!("{} was running when it was copied", engine.name());
                 let finding = match wanted.data_only.iter().any(|it| is_in(&files.source, it)) {
                     true => Finding::FilesOnly(why),
@@ -234,7 +279,7 @@ fn database_checks(series: &Series<'_>, sources: &[&str], root: &str, wanted: &W
             _ => {}
         }
     }
-    if wanted.dumps.is_empty() && dumps.len() > sqlite_dumps.len() {
+    if wanted.dumps.is_empty() && wanted.servers.is_empty() && dumps.len() > sqlite_dumps.len() {
         let others = dumps.iter().filter(|dump| dump.engine != Some(Engine::Sqlite)).map(|dump| &dump.source);
         findings
             .push((list(others), Finding::FilesOnly("`dumps` doesn't name them, so they aren't loaded".to_owned())));

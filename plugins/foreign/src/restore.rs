@@ -13,7 +13,7 @@ use self::staging::{Spot, Staging, State};
 use crate::backup::{Access, Backup};
 use crate::catalog::Snapshot;
 use crate::layout::{Layout, Series};
-use crate::paths::said;
+use crate::paths::{file_name, is_in, is_volume, join, said};
 use crate::selection::{self, Item, Selection};
 use crate::shell::Job;
 use crate::survey::Contents;
@@ -26,6 +26,10 @@ pub(crate) enum Existing {
     Keep,
     /// The step fails before it changes anything.
     Refuse,
+    /// Like `keep`, but the step fails before it changes anything if a `mounted` folder has other data.
+    Ask,
+    /// Like `keep`, but the data in `mounted` folders are moved aside.
+    Replace,
 }
 
 /// The inputs of `restore`.
@@ -49,6 +53,12 @@ pub(crate) struct Wanted {
     inspected: BTreeMap<String, u64>,
     #[input(flatten)]
     expected: crate::history::Expected,
+    /// Paths that aren't in the backup, and that must have data on the host, such as a disk that has survived.
+    #[input(default)]
+    present: Vec<String>,
+    /// Findings of the inspection, which are repeated at the end of the run.
+    #[input(default)]
+    notes: Vec<String>,
     /// Only opens the backup, and judges it in the output `checks`. `runbook ready` switches this on.
     #[input(default = false)]
     describe: bool,
@@ -63,21 +73,45 @@ pub(crate) struct Restored {
     kept: Vec<String>,
     /// With `describe`: the age of each series, and what the backup lacks.
     checks: Vec<Check>,
+    /// With `describe`: true if the host lacks some of the folders, so that later steps can't be judged yet.
+    is_due: bool,
 }
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
     let machine = Machine::target("host")?;
-    let backup = Backup::open(&machine, &wanted.repository, &wanted.access)?;
+    let backup = Backup::open(&machine, &wanted.repository, &wanted.access)?.sorted(
+        &wanted.name,
+        &wanted.access,
+        &wanted.expected.mounted,
+    )?;
     let chosen = backup.newest(&wanted.name, &wanted.access.snapshot)?;
     if wanted.describe {
-        return Ok(Restored { checks: describe::checks(&backup, &chosen, &wanted)?, ..Restored::default() });
+        let folders =
+            Vec::from_iter(wanted.selection.items(&chosen)?.into_iter().map(|it| it.place).filter(|it| !is_volume(it)));
+        let is_due = backup.shell.look(Job::of("look_files", &folders))?.lines().count() < folders.len();
+        return Ok(Restored { is_due, checks: describe::checks(&backup, &chosen, &wanted)?, ..Restored::default() });
     }
     let mut restore = Restore { backup: &backup, chosen: &chosen, wanted: &wanted, listed: Vec::new() };
     let mut items = wanted.selection.items(&chosen)?;
     if wanted.selection.is_empty() {
         items = restore.everything()?;
     }
-    let mut staging = Staging::look(&backup.shell, items, &wanted.selection.empty)?;
+    if wanted.access.by_contents {
+        restore.list(&chosen).context("`runbook inspect` offers the snapshot before one that can't be read")?;
+        selection::follow_dates(&restore.listed, &mut items);
+    }
+    if let Some(item) = items.iter().find(|it| backup.folder().is_some_and(|folder| is_in(&it.place, &folder))) {
+        fail!("{} is inside the backup, which is never written to: give it another place", item.place);
+    }
+    if !wanted.present.is_empty() {
+        let found = backup.shell.look(Job::of("look_host_data", &wanted.present))?;
+        let absent = list(wanted.present.iter().filter(|path| !found.lines().any(|it| it == *path)));
+        ensure!(
+            absent.is_empty(),
+            "{absent} isn't in the backup, and has no data here: mount it first. Nothing was changed"
+        );
+    }
+    let mut staging = restore.look_at_places(items)?;
     let kept = staging.set_aside(wanted.existing, &machine.name())?;
     let restored = staging.spots.iter().map(|spot| spot.place.clone()).collect();
     staging.spots.retain(|spot| spot.state != State::Done);
@@ -92,9 +126,10 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
         warn!("the step {newer}");
     }
     if !wanted.selection.left_out.is_empty() {
-        warn!("not restored: {}", list(&wanted.selection.left_out));
+        warn!("not restored: {}", wanted.selection.left_out.join(", "));
     }
-    Ok(Restored { restored, kept, checks: Vec::new() })
+    wanted.notes.iter().for_each(|note| warn!("{note}"));
+    Ok(Restored { restored, kept, ..Restored::default() })
 }
 
 struct Restore<'a> {
@@ -111,6 +146,43 @@ impl<'a> Restore<'a> {
             self.listed = Contents::list(self.backup, &self.wanted.name, snapshots)?.series;
         }
         Ok(())
+    }
+
+    /// Looks at the places. A folder that is there, such as a clone from git, still gets what its stack mounts.
+    fn look_at_places(&self, mut items: Vec<Item<'a>>) -> Result<Staging<'a>> {
+        loop {
+            let mut staging = Staging::look(&self.backup.shell, items.clone(), &self.wanted.selection.empty)?;
+            let mut is_settled = true;
+            for spot in &mut staging.spots {
+                let series =
+                    self.listed.iter().find(|it| spot.item.as_ref().is_some_and(|item| item.snapshot == it.snapshot));
+                let Some((item, series)) = spot.item.as_ref().zip(series) else { continue };
+                let (mounted, entry) =
+                    (Vec::from_iter(self.wanted.expected.mounted_in(series)), series.tree.nearest(&item.source));
+                let holds_more = mounted.iter().any(|it| is_in(it, &item.source))
+                    || self.wanted.selection.empty.iter().any(|it| is_in(it, &item.place));
+                let is_whole = mounted.contains(&item.source)
+                    || entry.is_partial
+                    || is_volume(&item.place)
+                    || self.wanted.selection.empty.contains(&item.place);
+                spot.is_mounted =
+                    holds_more && is_whole && (entry.is_folder || self.wanted.existing == Some(Existing::Replace));
+                let may_merge = !matches!(self.wanted.existing, None | Some(Existing::Refuse));
+                if spot.state == State::Data && may_merge && holds_more && !is_whole {
+                    let inner = |it: &str| Item {
+                        snapshot: item.snapshot,
+                        source: it.to_owned(),
+                        place: join(&item.place, file_name(it)),
+                    };
+                    items.retain(|it| it.place != item.place);
+                    items.extend(series.tree.children(&item.source).into_iter().map(inner));
+                    is_settled = false;
+                }
+            }
+            if is_settled {
+                return Ok(staging);
+            }
+        }
     }
 
     fn everything(&mut self) -> Result<Vec<Item<'a>>> {
@@ -172,7 +244,8 @@ impl<'a> Restore<'a> {
                 alarms.extend(expected.alarms(self.backup, name, series, &is_wanted)?);
             }
         }
-        let advice = "Nothing was changed. Name the good one, or else the newest, with `runbook inspect --snapshot` or as the step's `snapshot`";
+        let advice =
+            "Nothing was changed. `runbook inspect` offers the good copy. Or name a night as the step's `snapshot`";
         ensure!(alarms.is_empty(), "the newest backup may lack data:\n{}\n{advice}", alarms.join("\n"));
         self.listed.iter().filter_map(|series| expected.increment(series)).for_each(|it| warn!("{it}"));
         Ok(())

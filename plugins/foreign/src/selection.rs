@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use runbook_sdk::prelude::*;
 
 use crate::catalog::Snapshot;
+use crate::dates::{DAY, family};
 use crate::layout::{Layout, Series};
-use crate::paths::{file_name, is_in, is_volume_name, join, overlap, volume_folder};
+use crate::paths::{file_name, is_in, is_volume_name, join, overlap, parent, volume_folder};
 use crate::shell::check_word;
 use crate::words::list;
 
@@ -26,6 +27,9 @@ pub(crate) struct Selection {
     /// Volumes and folders that come back empty, for the servers that `foreign/load` fills.
     #[input(default)]
     pub(crate) empty: Vec<String>,
+    /// Restored volumes and folders with the files of the servers that `foreign/load` tries.
+    #[input(default)]
+    pub(crate) server_files: Vec<String>,
     /// Paths of the backup that aren't wanted. They're named at the end of the run.
     #[input(default)]
     pub(crate) left_out: Vec<String>,
@@ -92,10 +96,13 @@ impl Selection {
     /// Returns the paths of a backup that are neither restored nor named in `left_out`. Fails if it lacks a wanted one.
     pub(crate) fn missed(&self, listed: &[Series<'_>], chosen: &[&Snapshot]) -> Result<Vec<String>> {
         let mut items = self.items(chosen)?;
+        follow_dates(listed, &mut items);
         check_items(listed, &mut items)?;
         let left_out: Vec<_> = self.left_out.iter().filter_map(|path| find(chosen, path).ok()).collect();
         let is_covered = |item: &Item<'_>| {
-            left_out.iter().any(|(snapshot, path)| *snapshot == item.snapshot && is_in(&item.source, path))
+            left_out
+                .iter()
+                .any(|(snapshot, path)| *snapshot == item.snapshot && is_in(&family(&item.source), &family(path)))
                 || self.empty.iter().any(|place| is_in(&item.place, place))
         };
         let missed = uncovered(listed, &items, &is_covered);
@@ -142,6 +149,28 @@ pub(crate) fn of_layout<'a>(all: &[Series<'a>], layout: &Layout) -> Vec<Item<'a>
     parts.map(|part| Item { snapshot: all[part.series].snapshot, source: part.source, place: part.place }).collect()
 }
 
+/// Lets the items whose names have dates stand for those of later nights, too.
+pub(crate) fn follow_dates(all: &[Series<'_>], items: &mut Vec<Item<'_>>) {
+    let mut followed = std::collections::BTreeSet::new();
+    for item in items.clone() {
+        let Some(series) = all.iter().find(|it| it.snapshot == item.snapshot) else { continue };
+        let is_it = |it: &Item<'_>, source: &str| it.snapshot == item.snapshot && it.source == source;
+        let (name, tonight) = (file_name(&item.source), series.tonight(&item.source));
+        if file_name(&item.place) != name || family(name) == name {
+            items.iter_mut().filter(|it| is_it(it, &item.source)).for_each(|it| it.source.clone_from(&tonight));
+            continue;
+        }
+        items.retain(|it| !is_it(it, &item.source) || tonight == item.source);
+        let is_first = followed.insert(series.said(&family(&item.source)));
+        for source in if is_first { series.relatives(&item.source) } else { Vec::new() } {
+            let place = join(parent(&item.place), file_name(source));
+            if !items.iter().any(|it| is_it(it, source) || it.place == place) {
+                items.push(Item { snapshot: item.snapshot, source: source.to_owned(), place });
+            }
+        }
+    }
+}
+
 /// Fails if the snapshots lack an item. borgmatic's dumps are looked for, since their folder has a new name each night.
 pub(crate) fn check_items(all: &[Series<'_>], items: &mut [Item<'_>]) -> Result<()> {
     for item in items {
@@ -167,19 +196,22 @@ pub(crate) fn uncovered<'a>(
         let own = || items.iter().filter(|item| item.snapshot == part.snapshot);
         if is_covered(&part)
             || own().any(|it| is_in(&part.source, &it.source))
-            || items.iter().any(|it| is_in(&part.place, &it.place))
+            || items.iter().any(|it| {
+                is_in(&part.place, &it.place)
+                    && (part.snapshot.time - it.snapshot.time < DAY / 2 || !it.snapshot.only.is_empty())
+            })
         {
             continue;
         }
         let Some(series) = all.iter().find(|series| series.snapshot == part.snapshot) else { continue };
-        if own().any(|item| is_in(&item.source, &part.source)) {
+        if part.source == "/" && series.snapshot.is_tree || own().any(|item| is_in(&item.source, &part.source)) {
             let child = |source: &str| Item {
                 snapshot: part.snapshot,
                 source: source.to_owned(),
                 place: series.place_of(source),
             };
             open.extend(series.tree.children(&part.source).into_iter().map(child));
-        } else {
+        } else if !series.snapshot.is_beside_archives || !crate::survey::has_only_archives(series, &part.source) {
             found.push(part);
         }
     }

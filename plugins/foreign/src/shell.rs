@@ -20,6 +20,9 @@ const KIT: Kit = &[
     include_str!("../scripts/backup.sh"),
     include_str!("../scripts/places.sh"),
     include_str!("../scripts/databases.sh"),
+    include_str!("../scripts/trees.sh"),
+    include_str!("../scripts/contents.sh"),
+    include_str!("../scripts/servers.sh"),
 ];
 
 /// The folder on the host with the plugin's notes.

@@ -1,27 +1,29 @@
 //! Finds out what a backup has: stacks, volumes and databases, how they come back, and what they lack.
 
+mod accounts;
+mod choosing;
+mod contents;
 mod lacks;
 mod loads;
+mod matching;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_sdk::prelude::*;
 
-pub(crate) use self::lacks::{Lack, Needs};
+pub(crate) use self::accounts::has_only_archives;
+pub(crate) use self::contents::{Contents, read_dumps};
+pub(crate) use self::lacks::Lack;
 pub(crate) use self::loads::Load;
-use crate::backup::Backup;
-use crate::catalog::{HOME_ASSISTANT, Snapshot};
-use crate::databases::{self, Configured, Dump, Engine, Files};
+use crate::catalog::HOME_ASSISTANT;
+use crate::databases::{self, Configured, Dump, Files};
 use crate::layout::{HOME_ASSISTANT_FOLDER, Layout, Series};
-use crate::paths::{file_name, is_in, is_of_each_host, is_volume, join, parent};
-use crate::shell::Job;
-use crate::stacks::{Stack, StackFiles, is_stack_file};
-use crate::words::plain;
+use crate::paths::{is_in, is_of_each_host, is_volume, join};
+use crate::questions::Questions;
+use crate::stacks::{Mount, Service, Stack, StackFiles};
 
-/// The most series of a host that are listed.
-const MOST_SERIES: usize = 200;
-/// The most files of a snapshot that are read to see whether they're dumps.
-const MOST_DUMPS: usize = 30;
+/// The reason for a path that the user doesn't want.
+const UNWANTED: &str = "you have said so";
 
 /// Facts from the user that the backup itself doesn't have.
 #[derive(Default, Input)]
@@ -32,94 +34,12 @@ pub(crate) struct Hints {
     /// Other places for paths in the backup, as in `foreign/restore`.
     #[input(default)]
     pub(crate) into: BTreeMap<String, String>,
+    /// The answers to the `questions`, by their IDs.
+    #[input(default)]
+    pub(crate) answers: BTreeMap<String, String>,
     /// The databases of a borgmatic configuration that the backup doesn't have.
     #[input(default)]
     pub(crate) databases: Vec<Configured>,
-}
-
-/// The listings and files that have been read of a backup.
-#[derive(Default)]
-pub(crate) struct Contents<'a> {
-    /// The newest comes first.
-    pub(crate) series: Vec<Series<'a>>,
-    /// The files of each stack, with the index of their series. Those on the host have none.
-    pub(crate) stacks: Vec<(Option<usize>, StackFiles)>,
-    pub(crate) dumps: Vec<Dump>,
-    pub(crate) configured: Vec<Configured>,
-}
-
-impl<'a> Contents<'a> {
-    /// Lists the files of snapshots.
-    pub(crate) fn list(backup: &Backup<'_>, name: &str, chosen: &[&'a Snapshot]) -> Result<Self> {
-        ensure!(
-            chosen.len() <= MOST_SERIES,
-            "{name} has {} series, and at most {MOST_SERIES} can be read",
-            chosen.len()
-        );
-        let series =
-            |snapshot: &&'a Snapshot| Ok(Series::new(backup.catalog.tool, name, snapshot, backup.tree(snapshot)?));
-        let series = chosen.iter().filter(|snapshot| !snapshot.is_add_on()).map(series).collect::<Result<_>>()?;
-        Ok(Self { series, ..Self::default() })
-    }
-
-    /// Reads the Compose files, borgmatic's configuration, and the beginnings of dumps.
-    pub(crate) fn read(mut self, backup: &Backup<'_>, hints: &Hints) -> Result<Self> {
-        self.configured.clone_from(&hints.databases);
-        for (index, Series { snapshot, tree, .. }) in self.series.iter().enumerate() {
-            let is_wanted = |path: &&str| {
-                let is_borgmatic = path.contains("borgmatic")
-                    && [".yaml", ".yml", "manifest.json"].iter().any(|it| path.ends_with(it));
-                let is_of_stack = is_stack_file(file_name(path))
-                    && tree.children(parent(path)).iter().any(|it| file_name(it).contains("compose."));
-                let is_example =
-                    path.split('/').any(|it| ["node_modules", "vendor", "examples", ".devcontainer"].contains(&it));
-                let entry = tree.nearest(path);
-                (is_borgmatic || is_of_stack) && !is_example && entry.is_file && entry.bytes <= 1 << 18
-            };
-            let wanted: Vec<&str> =
-                tree.named(|name| is_stack_file(name) || name.contains('.')).filter(is_wanted).take(1000).collect();
-            let mut texts = backup.texts(snapshot, &wanted)?;
-
-            let manifests = texts.iter().filter(|(path, _)| path.ends_with("/bootstrap/manifest.json"));
-            let manifests: Vec<Value> = manifests.filter_map(|(_, text)| serde_json::from_str(text).ok()).collect();
-            let named = manifests.iter().flat_map(|it| it["config_paths"].as_array().into_iter().flatten());
-            let named: Vec<&str> = named.filter_map(Value::as_str).filter(|path| tree.has(path)).collect();
-            let unread: Vec<&str> = named.iter().copied().filter(|path| !texts.contains_key(*path)).collect();
-            texts.extend(backup.texts(snapshot, &unread)?);
-            let configurations =
-                texts.iter().filter(|(path, _)| path.contains("borgmatic") || named.contains(&path.as_str()));
-            self.configured.extend(configurations.flat_map(|(_, text)| Configured::read(text)));
-            self.stacks.extend(StackFiles::find(&texts).into_iter().map(|files| (Some(index), files)));
-            self.dumps.extend(identify(backup, snapshot, databases::find_dumps(index, &self.series[index]))?);
-        }
-        self.stacks
-            .extend(StackFiles::find(&backup.host_texts(&hints.compose)?).into_iter().map(|files| (None, files)));
-        Ok(self)
-    }
-}
-
-/// Keeps the files that are dumps, and notes their engines.
-fn identify(backup: &Backup<'_>, snapshot: &Snapshot, found: Vec<Dump>) -> Result<Vec<Dump>> {
-    let (mut dumps, mut others): (Vec<Dump>, Vec<Dump>) = found.into_iter().partition(|dump| dump.server.is_some());
-    // Applications have many migrations, but those are old.
-    others.sort_by(|a, b| b.time.cmp(&a.time));
-    others.truncate(MOST_DUMPS);
-    if others.is_empty() {
-        return Ok(dumps);
-    }
-    let mut calls = Job::default();
-    others.iter().for_each(|dump| calls.add("look_dump_kind", [&dump.source]));
-    let kinds = backup.look_into(snapshot, calls)?;
-    ensure!(kinds.lines().count() == others.len(), "the dumps in {} can't be read", snapshot.handle);
-    for (dump, line) in others.into_iter().zip(kinds.lines()) {
-        let engine = match line.split(' ').next() {
-            Some("custom" | "postgres") => Engine::Postgres,
-            Some("mysql") => Engine::MySql,
-            _ => continue,
-        };
-        dumps.push(Dump { engine: Some(engine), ..dump });
-    }
-    Ok(dumps)
 }
 
 /// How a backup comes back.
@@ -128,8 +48,6 @@ pub(crate) struct Survey<'a> {
     pub(crate) series: Vec<Series<'a>>,
     pub(crate) layout: Layout,
     pub(crate) stacks: Vec<Stack>,
-    /// The folders of the stacks whose files are on the host, and not in the backup.
-    pub(crate) on_host: Vec<String>,
     pub(crate) databases: Vec<Files>,
     pub(crate) dumps: Vec<Dump>,
     pub(crate) loads: Vec<Load>,
@@ -138,47 +56,111 @@ pub(crate) struct Survey<'a> {
     /// The version of a Home Assistant that no stack runs.
     pub(crate) home_assistant: Option<String>,
     pub(crate) lacks: Vec<Lack>,
+    pub(crate) questions: Questions,
+    /// The mounts that start empty, and those that the host has by itself.
+    pub(crate) empty: BTreeSet<String>,
+    pub(crate) present: BTreeSet<String>,
+    /// The data folders of the servers that lack a database.
+    pub(crate) starved: BTreeSet<String>,
+    /// The networks that no stack makes, with their subnets if those matter.
+    pub(crate) networks: BTreeMap<String, String>,
+    /// The folder of an old disk whose own services come back.
+    pub(crate) system: Option<String>,
 }
 
 impl<'a> Survey<'a> {
-    pub(crate) fn of(contents: Contents<'a>, hints: &Hints) -> Result<Self> {
-        let Contents { series, stacks, dumps, configured } = contents;
-        let mut survey = Self { series, dumps, ..Self::default() };
+    pub(crate) fn of(mut contents: Contents<'a>, hints: &Hints, questions: Questions) -> Result<Self> {
+        let (series, dumps) = (std::mem::take(&mut contents.series), std::mem::take(&mut contents.dumps));
+        let mut survey = Self { series, dumps, questions, ..Self::default() };
+        survey.guess_places(&contents.locations);
         // A backup tool in a container tells the places of what it has saved, among them those of other stacks.
         for _ in 0..2 {
-            survey.apply(&hints.into)?;
-            for (index, files) in &stacks {
-                if let Ok(stack) = files.read(&survey.folder_of(*index, files), None) {
+            survey.apply(hints)?;
+            for (index, files) in &contents.stacks {
+                if let Ok(stack) = files.read(&survey.folder_of(*index, files), None, "/root") {
                     survey.learn_places(&stack);
                 }
             }
         }
-        survey.apply(&hints.into)?;
-        survey.layout = Layout::of(&survey.series);
-        survey.add_stacks(&stacks);
-        survey.match_guesses();
-        survey.place_home_assistant();
-        survey.layout = Layout::of(&survey.series);
-
-        let mounts = survey.stacks.iter().flat_map(Stack::started).flat_map(|service| &service.mounts);
-        for mount in mounts.filter(|mount| !is_volume(&mount.place) && !is_of_each_host(&mount.place)) {
-            survey.layout.add(&survey.series, &mount.place);
+        // Each match may move a stack, and so change what it needs.
+        let questions = survey.questions.clone();
+        for round in (0..50).rev() {
+            (survey.questions, survey.lacks, survey.stacks) = (questions.clone(), Vec::new(), Vec::new());
+            survey.apply(hints)?;
+            survey.lay_out(&contents);
+            survey.choose_stacks(&contents);
+            survey.lay_out(&contents);
+            if round == 0 || !survey.match_paths() && !survey.match_names() {
+                break;
+            }
         }
-        let files = survey.series.iter().enumerate().flat_map(|(index, series)| databases::find_files(index, series));
-        survey.databases = files.filter(|it| survey.layout.place_of(it.series, &it.source).is_some()).collect();
-        survey.plan_loads(&configured);
+        survey.place_home_assistant();
+        survey.choose_among_rivals();
+        survey.lay_out(&contents);
+        survey.plan_loads(&contents.configured);
+        let offered = survey.account_for_mounts();
+        survey.account_for_sources(&offered, contents.folder.as_deref());
+        survey.lay_out(&contents);
+        survey.account_for_host(&contents);
         survey.find_lacks();
         Ok(survey)
     }
 
-    fn apply(&mut self, into: &BTreeMap<String, String>) -> Result<()> {
-        for (from, place) in into {
+    /// Lays the series out, with what stacks need of the system's folders.
+    fn lay_out(&mut self, contents: &Contents<'_>) {
+        for at in 0..self.series.len() {
+            let own = self.series[at].snapshot;
+            let newest = self.series.iter().find(|it| !own.only.is_empty() && it.snapshot.series == own.job()).cloned();
+            for (source, place) in
+                newest.iter().flat_map(|it| it.places.iter().filter(|(source, _)| !it.guessed.contains(source)))
+            {
+                self.series[at].set(source, place);
+            }
+        }
+        self.layout = Layout::of(&self.series);
+        let folders = contents.stacks.iter().map(|(index, files)| self.folder_of(*index, files));
+        let dumps = self.dumps.iter().filter(|it| it.is_usable()).map(|it| self.series[it.series].place_of(&it.source));
+        let needed = BTreeSet::from_iter(folders.chain(dumps).chain(self.mounts().map(|it| it.2.place.clone())));
+        for place in needed.iter().filter(|it| !is_volume(it) && !is_of_each_host(it)) {
+            self.layout.add(&self.series, place);
+        }
+        let files = self.series.iter().enumerate().flat_map(|(index, series)| databases::find_files(index, series));
+        self.databases = files.filter(|it| self.layout.place_of(it.series, &it.source).is_some()).collect();
+    }
+
+    /// Returns the mounts of the started services that need data.
+    pub(crate) fn mounts(&self) -> impl Iterator<Item = (&Stack, &Service, &Mount)> {
+        let services = self.stacks.iter().flat_map(|stack| stack.started().map(move |it| (stack, it)));
+        let all = services.flat_map(|(stack, service)| service.mounts.iter().map(move |it| (stack, service, it)));
+        all.filter(|(.., it)| !it.is_elsewhere && !is_of_each_host(&it.place))
+    }
+
+    /// Gives paths the places that the user has chosen.
+    fn apply(&mut self, hints: &Hints) -> Result<()> {
+        let answers = hints
+            .answers
+            .iter()
+            .filter(|(id, _)| !id.split('/').next().unwrap_or_default().trim_start_matches('@').contains('@'));
+        let pairs = answers.filter_map(|(id, it)| {
+            [(id, it), (it, id)].into_iter().find(|it| it.0.contains(":/")).map(|pair| (id, pair))
+        });
+        for (id, (from, place)) in pairs.chain(hints.into.iter().map(|pair| (pair.0, pair))) {
+            self.questions.given(id);
             let (wanted, source) = crate::selection::split(from)?;
             let place = crate::selection::check_place("into", place)?;
-            let fits =
-                |it: &&mut Series<'_>| wanted.is_none_or(|name| it.snapshot.series == name) && it.tree.has(&source);
-            let count = self.series.iter_mut().filter(fits).map(|series| series.set(&source, &place)).count();
-            ensure!(count > 0, "the backup has no {from}");
+            let fits = |it: &&mut Series<'_>| {
+                wanted.is_none_or(|name| it.snapshot.series == name || it.snapshot.job() == name)
+            };
+            let mut count = 0;
+            for series in self.series.iter_mut().filter(fits).filter(|it| it.tree.has(&source)) {
+                match place.eq_ignore_ascii_case("skip") {
+                    true => drop(series.skipped.insert(source.clone(), UNWANTED)),
+                    false => series.set(&source, &place),
+                }
+                count += 1;
+            }
+            // It may be in an earlier snapshot, which is only read later.
+            ensure!(count > 0 || hints.answers.values().any(|it| it == "earlier"), "the backup has no {from}");
         }
         Ok(())
     }
@@ -202,80 +184,6 @@ impl<'a> Survey<'a> {
         }
     }
 
-    fn add_stacks(&mut self, all: &[(Option<usize>, StackFiles)]) {
-        // Files on the host come first, then outer folders.
-        let mut all: Vec<_> = all.iter().map(|(index, files)| (index, self.folder_of(*index, files), files)).collect();
-        all.sort_by_key(|(index, folder, _)| (index.is_some(), folder.matches('/').count(), **index));
-        for (index, folder, files) in all {
-            let is_restored =
-                index.is_none() || self.layout.parts.iter().any(|it| crate::paths::overlap(&it.place, &folder));
-            if !is_restored || self.stacks.iter().any(|stack| stack.folder == folder) {
-                continue;
-            }
-            let holds = |stack: &&Stack| {
-                let mut own = stack.mounts().filter(|it| it.place != stack.folder && is_in(&it.place, &stack.folder));
-                own.any(|mount| is_in(&folder, &mount.place))
-            };
-            let stack = match files.read(&folder, None) {
-                _ if is_volume(&folder) => {
-                    Err("it is in a volume, where tools such as Portainer keep stacks".to_owned())
-                }
-                _ if self.stacks.iter().any(|stack| holds(&stack)) => {
-                    Err("it is among another stack's data".to_owned())
-                }
-                Ok(stack) if self.stacks.iter().any(|it| it.project == stack.project) => {
-                    Err(format!("another stack is named {}, too", stack.project))
-                }
-                Ok(stack) => Ok(self.with_saved_name(files, stack)),
-                Err(why) => Err(why),
-            };
-            match stack {
-                Ok(stack) => {
-                    self.on_host.extend(index.is_none().then_some(folder));
-                    self.stacks.push(stack);
-                }
-                Err(why) => {
-                    self.lack(format!("Compose file in {folder}"), format!("not started: {why}"), "start it yourself")
-                }
-            }
-        }
-    }
-
-    /// A stack that was started with `--project-name` has left that name in those of its volumes.
-    fn with_saved_name(&self, files: &StackFiles, stack: Stack) -> Stack {
-        let prefix = format!("{}_", stack.project);
-        let keys: Vec<&str> = stack.mounts().filter_map(|it| it.place.strip_prefix(&prefix)).collect();
-        let has = |project: &str, key: &&str| self.layout.source_of(&format!("{project}_{key}")).is_some();
-        let Some(first) = keys.first().filter(|_| !keys.iter().any(|key| has(&stack.project, key))) else {
-            return stack;
-        };
-        let names = self.layout.parts.iter().filter_map(|part| part.place.strip_suffix(first)?.strip_suffix('_'));
-        let is_related =
-            |name: &&str| !name.starts_with('/') && (name.contains(&stack.project) || stack.project.contains(name));
-        match names.filter(is_related).filter(|name| keys.iter().all(|key| has(name, key))).collect::<Vec<_>>()[..] {
-            [name] => files.read(&stack.folder, Some(name)).unwrap_or(stack),
-            _ => stack,
-        }
-    }
-
-    /// Takes a volume whose name was guessed for the only one of a stack that ends like it.
-    fn match_guesses(&mut self) {
-        let mounts = self.stacks.iter().flat_map(Stack::mounts).map(|mount| mount.place.as_str());
-        let mut volumes: Vec<&str> = mounts.filter(|place| is_volume(place)).collect();
-        volumes.sort_unstable();
-        volumes.dedup();
-        for series in &mut self.series {
-            for source in series.guessed.clone() {
-                let guess = series.place_of(&source);
-                let ending = format!("_{}", plain(&guess, "_"));
-                let fits = |name: &&&str| is_volume(&guess) && format!("_{}", plain(name, "_")).ends_with(&ending);
-                if let [only] = volumes.iter().filter(fits).collect::<Vec<_>>()[..] {
-                    series.set(&source, only);
-                }
-            }
-        }
-    }
-
     /// Gives Home Assistant's own backup to the stack that runs it, or notes that there is none.
     fn place_home_assistant(&mut self) {
         let services =
@@ -291,10 +199,35 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// True unless it's certain that nothing comes back to a place.
+    /// True unless it's certain that no data come back to a place.
     pub(crate) fn may_have(&self, place: &str) -> bool {
-        let restored = self.layout.source_of(place).map(|(series, source)| !self.series[series].tree.lacks(&source));
-        restored.unwrap_or_else(|| self.layout.parts.iter().any(|part| is_in(&part.place, place)))
+        let has = |series: usize, source: &str| {
+            let tree = &self.series[series].tree;
+            tree.has_data(source) || !tree.has(source) && !tree.lacks(source)
+        };
+        let restored = self.layout.source_of(place).map(|(series, source)| has(series, &source));
+        restored
+            .unwrap_or_else(|| self.layout.parts.iter().any(|it| is_in(&it.place, place) && has(it.series, &it.source)))
+    }
+
+    /// Returns the paths that stacks mount, as `SERIES:/PATH`. With `or_would`, also where the missing ones would be.
+    pub(crate) fn mounted(&self, or_would: bool) -> Vec<String> {
+        let mut all = BTreeSet::new();
+        for place in self.mounts().map(|it| &it.2.place) {
+            let is_dumped = self.loads.iter().any(|it| it.data == *place && it.files.is_none());
+            match self.layout.source_of(place) {
+                _ if is_dumped => {}
+                _ if or_would && !self.may_have(place) => {
+                    all.extend(self.series.iter().map(|it| it.said(&it.source_for(place))))
+                }
+                Some((series, source)) if self.may_have(place) => all.extend([self.series[series].said(&source)]),
+                _ => {}
+            }
+        }
+        for (dump, _) in self.loads.iter().flat_map(|it| it.dumps.values()).filter(|it| it.0.server.is_none()) {
+            all.insert(self.series[dump.series].said(&dump.source));
+        }
+        all.into_iter().collect()
     }
 }
 

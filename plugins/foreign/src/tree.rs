@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use runbook_backup_core::measure::Amount;
 use runbook_sdk::prelude::*;
 
-use crate::paths::{below, can_be_named, file_name, parent};
+use crate::paths::{below, can_be_named, file_name, is_in, overlap, parent};
 
 /// A file or folder. The figures of a folder include all that is in it.
 #[derive(Debug, Clone, Default)]
@@ -20,6 +20,8 @@ pub(crate) struct Entry {
     pub(crate) files: u64,
     /// The time of its last change, in a form that can be sorted.
     pub(crate) time: String,
+    /// The target of a symbolic link.
+    pub(crate) link: Option<String>,
 }
 
 impl Entry {
@@ -36,6 +38,10 @@ pub(crate) struct Tree {
     pub(crate) is_crowded: bool,
     /// The first files that an archive of `tar --listed-incremental` lacks, since they were unchanged or excluded.
     pub(crate) omitted: Vec<String>,
+    /// The complaints about folders that can't be listed.
+    pub(crate) unread: Vec<String>,
+    /// The paths that were looked for in vain, or taken out.
+    absent: Vec<String>,
 }
 
 impl Tree {
@@ -48,6 +54,12 @@ impl Tree {
                 ("end", _) => has_ended = true,
                 ("crowded", _) => tree.is_crowded = true,
                 ("omits", path) => tree.omitted.push(path.to_owned()),
+                ("unread", why) => tree.unread.push(why.to_owned()),
+                ("absent", path) => tree.absent.push(path.to_owned()),
+                ("link", rest) => {
+                    let (path, target) = rest.split_once('\t').unwrap_or_default();
+                    tree.entries.entry(path.to_owned()).and_modify(|it| it.link = Some(target.to_owned()));
+                }
                 ("partial", path) => partial.push(path),
                 (kind @ ("d" | "i" | "f" | "l"), rest) => {
                     let [bytes, files, time, path] = rest.splitn(4, ' ').collect::<Vec<_>>()[..] else { continue };
@@ -64,6 +76,7 @@ impl Tree {
                         bytes: number(bytes)?,
                         files: number(files)?,
                         time: time.to_owned(),
+                        link: None,
                     };
                     tree.entries.insert(path.to_owned(), entry);
                 }
@@ -96,7 +109,45 @@ impl Tree {
     /// True if the snapshot certainly doesn't have this path.
     pub(crate) fn lacks(&self, path: &str) -> bool {
         let nearest = self.nearest(path);
-        !self.has(path) && !nearest.is_partial && (nearest.is_folder || nearest.is_file)
+        !self.has(path)
+            && (!nearest.is_partial || self.absent.iter().any(|it| is_in(path, it)))
+            && (nearest.is_folder || nearest.is_file)
+    }
+
+    /// True if a path has more than the files with which git and sync tools mark an empty folder.
+    pub(crate) fn has_data(&self, path: &str) -> bool {
+        let marks = [".gitkeep", ".keep", ".gitignore", ".DS_Store", ".stfolder", ".immich", "CACHEDIR.TAG"];
+        let is_mark = |(path, entry): &(&str, &Entry)| entry.is_file && marks.contains(&file_name(path));
+        self.get(path).is_some_and(|it| it.files > 99 || it.files > self.all_in(path).filter(is_mark).count() as u64)
+    }
+
+    /// Returns the known files in a folder, at any depth.
+    pub(crate) fn files_in<'a>(&'a self, folder: &str) -> impl Iterator<Item = (&'a str, &'a Entry)> + use<'a> {
+        self.all_in(folder).filter(|it| it.1.is_file)
+    }
+
+    /// Returns the outermost paths that were saved, and aren't only on the way to others.
+    pub(crate) fn roots(&self) -> Vec<&str> {
+        let saved = self.all_in("/").filter(|(path, it)| !it.is_implied && !path.contains("borgmatic"));
+        runbook_backup_core::paths::outermost(saved.map(|it| it.0))
+    }
+
+    /// Takes a path out, with all that is in it.
+    pub(crate) fn remove(&mut self, path: &str) {
+        let Amount { files, bytes } = self.get(path).map(Entry::amount).unwrap_or_default();
+        self.entries.retain(|it, _| !is_in(it, path));
+        self.absent.push(path.to_owned());
+        for (_, above) in self.entries.iter_mut().filter(|it| is_in(path, it.0)) {
+            (above.files, above.bytes) = (above.files.saturating_sub(files), above.bytes.saturating_sub(bytes));
+        }
+    }
+
+    /// Takes out all but these paths, and the way to them.
+    pub(crate) fn keep(&mut self, paths: &[String]) {
+        self.entries.retain(|it, entry| {
+            entry.is_partial &= paths.iter().any(|path| is_in(it, path));
+            paths.iter().any(|path| overlap(it, path))
+        });
     }
 
     /// Returns all known paths in a folder, at any depth.

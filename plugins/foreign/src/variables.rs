@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Default)]
 pub(crate) struct Variables {
-    values: BTreeMap<String, String>,
+    pub(crate) values: BTreeMap<String, String>,
     /// The names that were used, and have neither a value nor a default.
     pub(crate) unset: BTreeSet<String>,
 }

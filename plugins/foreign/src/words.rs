@@ -22,3 +22,16 @@ pub(crate) fn plain(name: &str, separator: &str) -> String {
         plain => plain.to_owned(),
     }
 }
+
+/// Returns the words of a name in small letters, without those that any backup may have.
+pub(crate) fn telling(name: &str) -> Vec<String> {
+    let common = ["", "backup", "backups", "bak", "docker", "earlier", "full", "vol", "volume", "volumes"];
+    let words = name.split(|c: char| !c.is_alphanumeric()).map(str::to_lowercase);
+    words.filter(|it| !common.contains(&it.as_str()) && !crate::dates::is_period(it)).collect()
+}
+
+/// True if one name has all [`telling`] words of another, in a row.
+pub(crate) fn mentions(name: &str, other: &str) -> bool {
+    let other = telling(other);
+    !other.is_empty() && telling(name).windows(other.len()).any(|it| it == other)
+}

@@ -108,7 +108,7 @@ pub(crate) struct Schema {
 /// `runbook inspect`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct InspectBackup {
-    /// A repository, an archive or a folder of archives, as the host reaches it; or a configuration on this computer
+    /// A repository, an archive, a folder or a mounted disk, as the host reaches it; or a configuration on this computer
     #[arg(value_name = "BACKUP")]
     pub(crate) backup: String,
     /// The host to restore to: a name in hosts.toml, or what you type after ssh [default: this computer]
@@ -141,6 +141,9 @@ pub(crate) struct InspectBackup {
     /// Restore a path of the backup to another path, or into a volume
     #[arg(long, value_name = "PATH=PLACE", value_parser = super::name_and_value)]
     pub(crate) into: Vec<(String, String)>,
+    /// Answer a question of an earlier inspection
+    #[arg(long, value_name = "ID=ANSWER", value_parser = super::name_and_value)]
+    pub(crate) answer: Vec<(String, String)>,
     /// Install the programs that the host needs to read the backup, without asking
     #[arg(long)]
     pub(crate) install: bool,

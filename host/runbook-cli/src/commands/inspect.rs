@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use runbook_controller::error::ControllerError;
-use runbook_controller::inspect::{Finding, Findings, InspectRequest, Inspection, Verdict, Written};
+use runbook_controller::inspect::{Finding, Findings, InspectRequest, Inspection, Question, Verdict, Written};
 use runbook_model::exit_code;
 use serde_json::json;
 
@@ -17,9 +17,21 @@ const ATTEMPTS: usize = 3;
 /// Says what a backup of another tool has, and writes the runbooks that restore and prove it.
 pub(crate) async fn run(args: args::InspectBackup) -> Result<u8, ControllerError> {
     let args::InspectBackup { backup, to, on, host, snapshot, password_file, key_file, repository, at, .. } = args;
-    let (compose, into) = (args.compose, args.into);
-    let request =
-        InspectRequest { backup, to, on, host, snapshot, password_file, key_file, repository, at, compose, into };
+    let (compose, into, answers) = (args.compose, args.into, args.answer);
+    let request = InspectRequest {
+        backup,
+        to,
+        on,
+        host,
+        snapshot,
+        password_file,
+        key_file,
+        repository,
+        at,
+        compose,
+        into,
+        answers,
+    };
     let (frontend, asks) = (frontend::plain(), !args.json && prompts::can_ask());
     let mut inspection = Inspection::new(request, &frontend).await?;
     let (mut installed, mut attempts) = (BTreeSet::new(), 0);
@@ -30,6 +42,20 @@ pub(crate) async fn run(args: args::InspectBackup) -> Result<u8, ControllerError
         let findings = inspection.look(&frontend).await?;
         let reason = safe(&findings.reason).to_string();
         match (findings.verdict, findings.packages.first()) {
+            (Verdict::Inspected, _) if asks && !findings.questions.is_empty() => {
+                let mut taken = Vec::new();
+                for question in &findings.questions {
+                    let answer = ask(question, &taken)?;
+                    // The later questions assume the first choice about a night or a stack.
+                    let changes_the_rest =
+                        question.id.contains('@') && question.choices.first().is_some_and(|it| it.answer != answer);
+                    taken.extend(answer.contains(":/").then(|| answer.clone()));
+                    inspection.answer(&question.id, answer);
+                    if changes_the_rest {
+                        break;
+                    }
+                }
+            }
             (Verdict::Inspected, _) => break findings,
             (Verdict::NeedsPackage, Some(package)) if installed.insert(package.clone()) => {
                 if !(args.install || asks && frontend.agrees(&format!("{reason}. Install it?"), true)?) {
@@ -69,9 +95,31 @@ pub(crate) async fn run(args: args::InspectBackup) -> Result<u8, ControllerError
         print(&object.to_string());
     } else {
         show(&findings);
-        show_files(&inspection, &written);
+        show_files(&inspection, &written, findings.questions.is_empty());
     }
     Ok(exit_code::SUCCESS)
+}
+
+/// Asks a question, without the choices that are `taken`. There is no default, since it's about data.
+fn ask(question: &Question, taken: &[String]) -> Result<String, ControllerError> {
+    let (columns, choices) = (
+        Width::of(&std::io::stdout()),
+        Vec::from_iter(question.choices.iter().filter(|it| !taken.contains(&it.answer))),
+    );
+    print(&format!("\n{}", columns.wrap(&format!("{}.", safe(&question.text)), 0)));
+    for (number, choice) in (1..).zip(&choices) {
+        print(&columns.wrap(&format!("{number:3}  {}  ({})", safe(&choice.answer), safe(&choice.means)), 5));
+    }
+    loop {
+        let typed = frontend::plain().ask("Your answer: ")?;
+        match typed.parse::<usize>().map(|number| choices.get(number.wrapping_sub(1))) {
+            Ok(Some(choice)) => return Ok(choice.answer.clone()),
+            Err(_) if typed.contains(['/', '_']) || choices.iter().any(|it| it.answer.eq_ignore_ascii_case(&typed)) => {
+                return Ok(typed);
+            }
+            _ => status("Type a number of the list, or the answer itself."),
+        }
+    }
 }
 
 fn choose_host(findings: &Findings) -> Result<String, ControllerError> {
@@ -121,9 +169,18 @@ fn show(findings: &Findings) {
     show_rows("It has", " ", &findings.found.iter().map(row).collect::<Vec<_>>());
     let sign = format!("{style}{}{style:#}", Signs::PERHAPS);
     show_rows("To look at", &sign, &findings.lacks.iter().map(row).collect::<Vec<_>>());
+    let columns = Width::of(&std::io::stdout());
+    for Question { id, text, choices } in &findings.questions {
+        print(&columns.wrap(&format!("Question: {}.", safe(text)), 2));
+        for choice in choices {
+            print(&format!("  --answer '{}'", safe(&format!("{id}={}", choice.answer).replace('\'', "'\\''"))));
+            print(&columns.wrap(&format!("      {}", safe(&choice.means)), 6));
+        }
+        print("");
+    }
 }
 
-fn show_files(inspection: &Inspection, Written { restore, prove, inventory, set_aside }: &Written) {
+fn show_files(inspection: &Inspection, Written { restore, prove, inventory, set_aside }: &Written, is_ready: bool) {
     let (columns, target) = (Width::of(&std::io::stdout()), safe(inspection.target()));
     let mut lines = Vec::from_iter(set_aside.iter().map(|file| format!("an earlier runbook is now {file}")));
     lines.extend(inventory.iter().map(|file| format!("wrote {file}: how to reach {target}")));
@@ -132,6 +189,9 @@ fn show_files(inspection: &Inspection, Written { restore, prove, inventory, set_
     if !inspection.variables().is_empty() {
         lines.push(format!("they read ${}, or ask for that", inspection.variables().join(" and $")));
     }
-    lines.push(format!("next: runbook exec {restore}"));
+    lines.push(match is_ready {
+        true => format!("next: runbook exec {restore}"),
+        false => "next: run this again with an --answer to each question; until then, both runbooks fail".to_owned(),
+    });
     lines.iter().for_each(|line| print(&columns.wrap(line, 2)));
 }

@@ -85,6 +85,8 @@ impl Access {
         };
         let of_variable = || PASSWORDS.iter().find(is_set).map(|name| Source::Variable((*name).to_owned()));
         let given = request.password_file.as_deref().map(file).transpose()?;
+        // A command of the dead host may not work here.
+        let given = given.or_else(|| of_variable().filter(|_| matches!(access.password, Some(Source::Command(_)))));
         access.password = given.or(access.password).or_else(of_variable);
         access.key = request.key_file.as_deref().map(file).transpose()?;
         Ok(access)

@@ -134,7 +134,16 @@ impl Configuration {
     fn add_borgmatics(&self, access: &mut Access) {
         let passphrase = |(key, value): (String, &str)| match value.strip_prefix("{credential ") {
             Some(rest) => Some(Source::File(rest.strip_prefix("file ")?.strip_suffix('}')?.to_owned())),
-            None => variable(value).or_else(|| Some(self.secret(key))),
+            None => {
+                match value.strip_prefix('{').and_then(|it| it.strip_suffix('}')).map(|it| format!("constants.{it}")) {
+                    Some(constant) => {
+                        self.get(&constant).map(|it| variable(it).unwrap_or_else(|| self.secret(constant.clone())))
+                    }
+                    // A part of a value is nothing that a runbook can refer to, so such a password is asked for.
+                    None if value.contains("${") => variable(value),
+                    None => Some(self.secret(key)),
+                }
+            }
         };
         let command = self.option("encryption_passcommand").map(|(_, line)| Source::Command(line.to_owned()));
         access.password = command.or_else(|| self.option("encryption_passphrase").and_then(passphrase));
@@ -198,6 +207,8 @@ mod tests {
         for (passphrase, source) in [
             ("${PASS}", Some(Source::Variable("PASS".to_owned()))),
             ("{credential file /p}", Some(Source::File("/p".to_owned()))),
+            ("${PASS:-hush}", None),
+            ("{own}'\nconstants:\n  own: 'hush", Some(key("constants.own"))),
             ("{credential systemd borgmatic.pw}", None),
         ] {
             assert_eq!(access(&new(passphrase), None).map(|it| it.password), Ok(source));

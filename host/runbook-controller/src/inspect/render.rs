@@ -56,6 +56,18 @@ pub(super) fn prove(head: &Head<'_>, access: &Access, findings: &Findings) -> St
     )
 }
 
+/// Renders the answers that the steps follow, for the next inspection.
+pub(super) fn answers(all: &[(String, String)]) -> String {
+    let line = |(id, answer): &(String, String)| {
+        format!("#   --answer '{}'\n", format!("{id}={answer}").replace(char::is_control, " ").replace('\'', "'\\''"))
+    };
+    all.first()
+        .map(|_| "\n# These steps follow your answers:\n".to_owned())
+        .into_iter()
+        .chain(all.iter().map(line))
+        .collect()
+}
+
 /// Renders all up to the defaults of the plugin's actions, whose table stays open.
 fn begin(Head { name, description, machine, is_inline }: &Head<'_>, access: &Access) -> String {
     let mut text = format!("schema = 1\nname = {}\ndescription = {}\n", Value::from(*name), Value::from(*description));

@@ -84,7 +84,7 @@ struct Judge<'a> {
 
 impl<'a> Judge<'a> {
     fn read(&mut self, records: &'a [Record]) {
-        let (mut started, mut has_failed) = (BTreeSet::new(), false);
+        let (mut started, mut has_failed, mut is_restore_due) = (BTreeSet::new(), false, false);
         for record in records {
             match &record.event {
                 Event::StepStarted { instance, .. } => drop(started.insert(instance)),
@@ -96,9 +96,12 @@ impl<'a> Judge<'a> {
                     StepOutcome::Unchanged | StepOutcome::Changed => {
                         self.checked.insert(&instance.step);
                         self.add_findings(instance, &outputs[CHECKS]);
+                        is_restore_due |= outputs[CHECKS].is_array() && outputs["is_due"] == true;
                     }
                     StepOutcome::Skipped if !has_failed => {}
                     StepOutcome::Skipped | StepOutcome::MayChange | StepOutcome::Cancelled => self.miss(&instance.step),
+                    // It lacks what an earlier step, which has only described itself, would have restored.
+                    StepOutcome::Failed if is_restore_due => self.miss(&instance.step),
                     // Its expressions lack the outputs of a step that has failed.
                     StepOutcome::Failed if has_failed && !started.contains(instance) => self.miss(&instance.step),
                     StepOutcome::Unreachable | StepOutcome::Denied | StepOutcome::Failed | StepOutcome::Stuck => {

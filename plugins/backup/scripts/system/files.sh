@@ -198,7 +198,7 @@ put_settings() {
 
 # After `choose_settings`, names them: ADDRESSES
 show_settings() {
-  echo "warning: the saved host had the addresses $1. Settings of its boot, disks, network or release aren't" \
+  echo "warning: the saved host had the addresses ${1:-that its network settings name}. Settings of its boot, disks, network or release aren't" \
     "copied. See $saved/etc: $(find "$work/settings/etc" \( -type f ! -empty -o -lname /dev/null \) ! -name 'runbook-*' -printf '%P\n' | sort | head -n 40 | xargs -d '\n')"
 }
 

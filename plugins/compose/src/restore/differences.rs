@@ -165,29 +165,7 @@ impl<'a> Restore<'a> {
             ..container.clone()
         });
         let container = by_hand.as_ref().unwrap_or(container);
-        let mut all = Vec::new();
-        for device in container.devices.iter().filter(|it| is_usable(it) && !host.has("device", it)) {
-            all.push(format!("needs the device {device}. Plug it in, or {edit}"));
-        }
-        if container.needs_gpu && !host.has("gpu", "nvidia") {
-            all.push(format!("needs an NVIDIA card. Install its driver and nvidia-container-toolkit, or {edit}"));
-        }
-        for (address, port) in &container.published {
-            let is_foreign =
-                address.parse::<std::net::Ipv4Addr>().is_ok_and(|it| !it.is_unspecified() && !it.is_loopback());
-            if is_foreign && host.all("address").next().is_some() && !host.has("address", address) {
-                all.push(format!("listens at {address}. Give this machine that address, or {edit}"));
-            } else if host.is_taken(address, port) {
-                let remedy = match port.split('/').next().unwrap_or_default() {
-                    "53" => {
-                        "On Ubuntu, set DNSStubListener=no in /etc/systemd/resolved.conf, and restart systemd-resolved"
-                            .to_owned()
-                    }
-                    number => format!("Stop the program that `ss -lntup sport = :{number}` shows"),
-                };
-                all.push(format!("needs the port {port}, which is in use. {remedy}, or {edit}"));
-            }
-        }
+        let mut all = host.lacks(&container.devices, container.needs_gpu, &container.published, &edit);
         // Only a program that listens at all addresses is sure to be in the way.
         let own = container.ports.iter().filter(|_| container.networks.iter().any(|it| it.network == "host"));
         for port in own.filter(|port| port.ends_with("/tcp") && host.is_taken("::1", port)) {

@@ -36,26 +36,8 @@ impl Unit<'_> {
 
 /// Puts each unit after those that it needs, and if that makes no circle, after those whose address it may take,
 /// or that it may use.
-pub(crate) fn waves(mut units: Vec<Unit<'_>>) -> Vec<Vec<Unit<'_>>> {
-    let mut waves = Vec::new();
-    while !units.is_empty() {
-        let ready = |waits_for: &dyn Fn(&Unit<'_>, &Unit<'_>) -> bool| -> Vec<bool> {
-            let waits =
-                |at: usize| units.iter().enumerate().any(|(other, it)| other != at && waits_for(&units[at], it));
-            (0..units.len()).map(|at| !waits(at)).collect()
-        };
-        let choices = [
-            ready(&|a, b| a.needs(b) || a.may_take_address(b) || a.may_use(b)),
-            ready(&|a, b| a.needs(b) || a.may_take_address(b)),
-            ready(&|a, b| a.needs(b)),
-            vec![true; units.len()],
-        ];
-        let mut is_ready = choices.into_iter().find(|choice| choice.contains(&true)).unwrap_or_default().into_iter();
-        let (wave, rest) = units.into_iter().partition(|_| is_ready.next().unwrap_or(true));
-        waves.push(wave);
-        units = rest;
-    }
-    waves
+pub(crate) fn waves(units: Vec<Unit<'_>>) -> Vec<Vec<Unit<'_>>> {
+    runbook_backup_core::order::waves(units, &[&|a, b| a.needs(b), &|a, b| a.may_take_address(b), &|a, b| a.may_use(b)])
 }
 
 #[cfg(test)]

@@ -20,6 +20,18 @@ pub(super) fn literal(text: &str) -> Value {
     escaped.into()
 }
 
+/// Makes each text in a value a [`literal`], and drops the empty members of its tables.
+pub(super) fn data(value: Value) -> Value {
+    match value {
+        Value::String(text) => literal(&text),
+        Value::Array(all) => all.into_iter().map(data).collect(),
+        Value::Object(all) => {
+            all.into_iter().filter(|it| !is_empty(&it.1)).map(|(name, it)| (name, data(it))).collect()
+        }
+        value => value,
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Steps {
     text: String,
@@ -29,6 +41,10 @@ pub(super) struct Steps {
 impl Steps {
     pub(super) fn into_text(self) -> String {
         self.text
+    }
+
+    pub(super) fn append(&mut self, text: &str) {
+        self.text += text;
     }
 
     /// Adds keys to the last table, unless their values are empty.
@@ -73,7 +89,7 @@ impl Steps {
 }
 
 pub(super) fn is_empty(value: &Value) -> bool {
-    [json!(""), json!([]), json!({})].contains(value)
+    [json!(""), json!([]), json!({}), Value::Null].contains(value)
 }
 
 fn key(name: &str) -> String {

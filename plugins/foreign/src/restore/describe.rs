@@ -9,7 +9,7 @@ use super::Wanted;
 use crate::backup::Backup;
 use crate::catalog::Snapshot;
 use crate::shell::Job;
-use crate::survey::{Contents, Hints, Lack, Survey};
+use crate::survey::Contents;
 use crate::words::list;
 
 pub(super) fn checks(backup: &Backup<'_>, chosen: &[&Snapshot], wanted: &Wanted) -> Result<Vec<Check>> {
@@ -54,15 +54,9 @@ pub(super) fn checks(backup: &Backup<'_>, chosen: &[&Snapshot], wanted: &Wanted)
         checks.push(Check::new("key", "it is only on this host, and not in the repository", advice));
     }
 
-    let is_there = |from: &String| {
-        crate::selection::find(chosen, from).is_ok_and(|(snapshot, source)| {
-            contents.series.iter().any(|it| it.snapshot == snapshot && it.tree.has(&source))
-        })
-    };
-    let into =
-        wanted.selection.into.iter().filter(|(from, _)| is_there(from)).map(|(from, to)| (from.clone(), to.clone()));
-    let hints = Hints { into: into.collect(), ..Hints::default() };
-    let survey = Survey::of(contents.read(backup, &hints)?, &hints)?;
-    checks.extend(survey.lacks.into_iter().map(|Lack { what, found, advice }| Check::new(what, found, &advice)));
+    checks.extend(wanted.notes.iter().map(|note| Check::new("backup", note, "")));
+    if !wanted.access.by_contents {
+        checks.push(Check::new("runbook", "it doesn't check the mounts and logins of its stacks", again));
+    }
     Ok(checks)
 }

@@ -18,6 +18,8 @@ use crate::words::size;
 pub(super) enum State {
     /// It's missing or empty.
     None,
+    /// It only has folders, and the files with which git keeps those.
+    Bare,
     /// It has other data.
     Data,
     /// A restore broke off while it renamed.
@@ -33,6 +35,8 @@ pub(super) struct Spot<'a> {
     pub(super) item: Option<Item<'a>>,
     pub(super) state: State,
     pub(super) bytes: u64,
+    /// True if a stack would run on what is there.
+    pub(super) is_mounted: bool,
     /// Its file system, and the bytes that are free there.
     disk: String,
     free: u64,
@@ -79,6 +83,7 @@ impl<'a> Staging<'a> {
             };
             let state = match state {
                 "none" => State::None,
+                "bare" => State::Bare,
                 "data" => State::Data,
                 "half" => State::Half,
                 "done" => State::Done,
@@ -86,7 +91,7 @@ impl<'a> Staging<'a> {
             };
             let free = free.parse().map_err(|_| unreadable())?;
             let [disk, beside, users, obstacle] = [disk, beside, users.trim(), obstacle].map(str::to_owned);
-            Ok(Spot { place, item, state, bytes: 0, disk, free, beside, users, obstacle })
+            Ok(Spot { is_mounted: item.is_none(), place, item, state, bytes: 0, disk, free, beside, users, obstacle })
         };
         Ok(Self { spots: places.into_iter().zip(answer.lines()).map(read).collect::<Result<_>>()? })
     }
@@ -94,15 +99,27 @@ impl<'a> Staging<'a> {
     /// Takes out the places whose data stay, and returns them. Fails if any other can't be restored.
     pub(super) fn set_aside(&mut self, existing: Option<Existing>, host: &str) -> Result<Vec<String>> {
         let mut kept = Vec::new();
-        for Spot { place, state, users, obstacle, .. } in &self.spots {
+        let taken = crate::words::list(
+            self.spots.iter().filter(|it| it.is_mounted && it.state == State::Data).map(|it| said(&it.place)),
+        );
+        ensure!(
+            taken.is_empty() || existing != Some(Existing::Ask),
+            "{host} has other data in {taken}, so nothing was changed. Run this with `--var existing=replace` to move them \
+             aside, or with `--var existing=keep` if they are right"
+        );
+        for Spot { place, state, users, obstacle, is_mounted, .. } in &self.spots {
             match (state, existing) {
                 (State::Done, _) => {}
-                (State::Data, Some(Existing::Keep)) => {
+                (State::Data, Some(how)) if how == Existing::Keep || how != Existing::Refuse && !is_mounted => {
                     warn!("kept {}: it has data already, so it was not restored", said(place));
                     kept.push(place.clone());
                 }
                 (State::Data, Some(Existing::Refuse)) => {
                     conflict!("{} has data already: nothing was changed", said(place))
+                }
+                (State::Bare, Some(Existing::Keep)) if !users.is_empty() && !is_mounted => {
+                    warn!("kept {}: it is in use, so it was not restored", said(place));
+                    kept.push(place.clone());
                 }
                 _ if !obstacle.is_empty() => fail!("{} can't be restored on {host}: {obstacle}", said(place)),
                 _ if !users.is_empty() => {
@@ -192,6 +209,12 @@ impl<'a> Staging<'a> {
             calls.add("make_empty", [root, path]);
             calls.add("write_note", [&format!("load {place}"), &format!("awaited {}", spot.place)]);
         }
+        for place in &wanted.selection.server_files {
+            // Its folder may come back in parts.
+            if let Some(spot) = self.spots.iter().find(|it| overlap(place, &it.place)) {
+                calls.add("write_note", [format!("load {place}"), format!("awaited {}", spot.place)]);
+            }
+        }
         for (file, dump) in &wanted.sqlite {
             [file, dump].into_iter().try_for_each(|place| check_word("sqlite", place))?;
             match (staged(file), staged(dump)) {
@@ -211,7 +234,7 @@ impl<'a> Staging<'a> {
         }
         calls = calls.and(Job::new("flush_stages"));
         for (root, spot) in all() {
-            let existing = if spot.state == State::Data { "move" } else { "keep" };
+            let existing = if matches!(spot.state, State::Data | State::Bare) { "move" } else { "keep" };
             calls.add("put_place", [root, &source(spot), &spot.place, spot.id(), existing]);
         }
         Ok(calls)

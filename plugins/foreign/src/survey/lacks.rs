@@ -6,8 +6,10 @@ use runbook_backup_core::time;
 use runbook_sdk::prelude::*;
 
 use super::Survey;
+use crate::databases::Engine;
 use crate::dates::DAY;
-use crate::paths::{is_in, is_of_each_host, is_volume, said};
+use crate::paths::{is_in, is_volume, said};
+use crate::questions::choice;
 use crate::stacks::Stack;
 use crate::words::list;
 
@@ -22,37 +24,9 @@ pub(crate) struct Lack {
     pub(crate) advice: String,
 }
 
-/// The volumes and files that a stack needs, and the backup doesn't have.
-#[derive(Debug, Default)]
-pub(crate) struct Needs {
-    /// Volumes, and paths in the stack's folder, which it could start without.
-    pub(crate) own: BTreeSet<String>,
-    /// Other paths, which may be on a disk that is still there.
-    pub(crate) outside: BTreeSet<String>,
-    pub(crate) env_files: BTreeSet<String>,
-}
-
 impl Survey<'_> {
-    pub(super) fn lack(&mut self, what: impl Into<String>, found: impl Into<String>, advice: impl Into<String>) {
+    pub(crate) fn lack(&mut self, what: impl Into<String>, found: impl Into<String>, advice: impl Into<String>) {
         self.lacks.push(Lack { what: what.into(), found: found.into(), advice: advice.into() });
-    }
-
-    pub(crate) fn needs(&self, stack: &Stack) -> Needs {
-        let is_on_host = |place: &str| self.on_host.contains(&stack.folder) && is_in(place, &stack.folder);
-        let is_missing = |place: &str| !self.may_have(place) && !self.is_replaced(place) && !is_on_host(place);
-        let mut needs = Needs::default();
-        for service in stack.started() {
-            let places = service.mounts.iter().filter(|mount| !mount.is_elsewhere).map(|mount| &mount.place);
-            for place in places.filter(|place| is_missing(place)) {
-                if is_volume(place) || is_in(place, &stack.folder) {
-                    needs.own.insert(place.clone());
-                } else if !is_of_each_host(place) {
-                    needs.outside.insert(place.clone());
-                }
-            }
-            needs.env_files.extend(service.env_files.iter().filter(|file| is_missing(file)).cloned());
-        }
-        needs
     }
 
     pub(super) fn find_lacks(&mut self) {
@@ -69,19 +43,25 @@ impl Survey<'_> {
         let newest = self.series.first().map_or(0, |series| series.snapshot.time);
         for (index, series) in self.series.clone().into_iter().enumerate() {
             let (snapshot, what) = (series.snapshot, format!("series {}", series.snapshot.series));
-            for source in &series.guessed {
-                let (found, advice) = (
-                    format!("its place is a guess: {}", said(&series.place_of(source))),
-                    "correct it with --into, or name the stack's folder with --compose",
-                );
+            for source in Vec::from_iter(
+                series
+                    .guessed
+                    .iter()
+                    .filter(|it| self.stacks.iter().any(|stack| is_in(&stack.folder, &series.place_of(it)))),
+            ) {
+                let (found, advice) =
+                    (format!("its place is a guess: {}", said(&series.place_of(source))), "correct it with --into");
                 self.lack(format!("{}:{source}", snapshot.series), found, advice);
             }
-            if newest - snapshot.time > 30 * DAY && self.layout.parts.iter().any(|part| part.series == index) {
+            if newest - snapshot.time > DAY * 3 / 4
+                && snapshot.only.is_empty()
+                && self.layout.parts.iter().any(|part| part.series == index)
+            {
                 let found = format!("it ended {} before the others", time::age(newest - snapshot.time));
                 self.lack(&what, found, "if it's no longer wanted, move its paths to `left_out`");
             }
-            if let Some(file) = series.tree.omitted.first() {
-                self.lack(&what, format!("it's incremental, and lacks files such as {file}"), crate::history::BY_HAND);
+            for why in &series.tree.unread {
+                self.lack(&what, format!("not restored, since it can't be read: {why}"), "");
             }
             if series.tree.is_crowded {
                 self.lack(&what, "it has too many databases and Compose files to recognise all", "check the runbook");
@@ -90,40 +70,82 @@ impl Survey<'_> {
                 self.lack("Home Assistant", "the backup was made without its history", "include the history in future");
             }
         }
-        let volumes = self.layout.parts.iter().map(|part| part.place.as_str());
-        let unnamed: Vec<&str> = volumes
-            .filter(|it| it.len() == 64 && it.bytes().all(|byte| byte.is_ascii_hexdigit()))
-            .map(|it| &it[..12])
-            .collect();
-        if !unnamed.is_empty() {
-            let found = format!("no new container will use them: {}", list(unnamed));
+        let is_mounted = |place: &str| {
+            self.stacks
+                .iter()
+                .flat_map(Stack::mounts)
+                .any(|it| crate::paths::overlap(&it.place, place) && it.place != "/")
+        };
+        let volumes =
+            self.layout.parts.iter().map(|it| it.place.clone()).filter(|it| is_volume(it) && self.may_have(it));
+        let databases = self.databases.iter().filter(|it| it.engine != Engine::Sqlite || !it.source.contains("/."));
+        let databases = databases
+            .filter_map(|it| self.layout.place_of(it.series, &it.source))
+            .filter(|it| !is_volume(it) && !self.stacks.is_empty());
+        let archives = self.series.iter().enumerate().filter(|it| !it.1.snapshot.is_beside_archives).flat_map(
+            |(index, series)| {
+                let paths = series.tree.named(|it| {
+                    it.contains(".tar")
+                        || it.ends_with(".tgz")
+                        || it.ends_with(".zip")
+                        || it == "toc.dat"
+                        || it.contains(".sql.") && (it.ends_with(".gpg") || it.ends_with(".age"))
+                });
+                Vec::from_iter(paths.filter_map(|it| self.layout.place_of(index, it)))
+            },
+        );
+        let (unused, archives) = (
+            Vec::from_iter(volumes.chain(databases).filter(|it| !is_mounted(it))),
+            Vec::from_iter(archives.filter(|it| !is_mounted(it))),
+        );
+        if !unused.is_empty() {
+            let found = format!("restored, but no stack that starts uses them: {}", list(unused));
+            self.lack("volumes and databases", found, "--compose names Compose files that the backup lacks");
+        }
+        if !archives.is_empty() {
             self.lack(
-                "volumes without a name",
-                found,
-                "give those that matter a name with --into, and in their Compose file",
+                "archives",
+                format!("restored as files, and not opened: {}", list(archives)),
+                "inspect their folder afterwards",
             );
         }
     }
 
     fn find_lacks_of(&mut self, stack: &Stack) {
-        let (what, needs) = (format!("stack {}", stack.project), self.needs(stack));
-        if !needs.own.is_empty() {
-            let found = format!("the backup lacks {}", list(needs.own.iter().map(|place| said(place))));
-            self.lack(&what, found, "the runbook asks before it starts the stack without");
+        let what = format!("stack {}", stack.project);
+        let files =
+            list(stack.started().flat_map(|it| &it.env_files).filter(|it| !stack.is_on_host && !self.may_have(it)));
+        if !files.is_empty() {
+            self.lack(&what, format!("the backup lacks {files}"), "write that again before the stack starts");
         }
-        if !needs.outside.is_empty() {
-            self.lack(
-                &what,
-                format!("the backup lacks {}", list(&needs.outside)),
-                "mount or make that on the new host first",
-            );
+        let shares = list(stack.mounts().filter(|it| it.is_elsewhere).map(|it| &it.place));
+        if !shares.is_empty() {
+            self.lack(&what, format!("the data of {shares} are on a share or another disk, and aren't restored"), "");
         }
-        if !needs.env_files.is_empty() {
-            self.lack(
-                &what,
-                format!("the backup lacks {}", list(&needs.env_files)),
-                "write that again before the stack starts",
-            );
+        let is_in_part = |place: &&String| {
+            self.may_have(place)
+                && self.layout.source_of(place).is_none()
+                && !self.series.iter().any(|it| it.has_whole(place))
+        };
+        let parts = list(
+            stack
+                .started()
+                .flat_map(|it| &it.mounts)
+                .map(|it| &it.place)
+                .filter(|it| !crate::paths::is_of_each_host(it))
+                .filter(is_in_part),
+        );
+        if !parts.is_empty() {
+            self.lack(&what, format!("the backup has only some folders of {parts}"), "");
+        }
+        let idle = list(stack.services.iter().filter(|it| !it.is_started() && !it.makes_backups()).map(|it| &it.name));
+        if !idle.is_empty() {
+            self.lack(&what, format!("not started, since it was stopped or has a profile: {idle}"), "");
+        }
+        let added = list(stack.mounts().filter(|it| it.is_added && stack.record.is_none()).map(|it| &it.target));
+        if !added.is_empty() {
+            let found = format!("only {} says what is mounted at {added}", crate::outline::ADDED);
+            self.lack(&what, found, "move that into its own Compose file");
         }
         if stack.is_env_encrypted {
             self.lack(
@@ -156,11 +178,16 @@ impl Survey<'_> {
             self.lack(&what, found, "start it once you've checked the recovery");
         }
         if stack.names_other_files {
-            self.lack(
-                &what,
-                "the files of `include` and `extends` weren't read",
-                "their volumes are checked when it starts",
+            let text = format!(
+                "Only Compose reads `include` and `extends` in {}. Install it on the host, and inspect again",
+                stack.folder
             );
+            self.questions.ask(
+                format!("include@{}", stack.project),
+                text,
+                vec![choice("unread", "start it without checking those services' data")],
+            );
+            self.lack(&what, "the files of `include` and `extends` weren't read, so their data aren't checked", "");
         }
     }
 }

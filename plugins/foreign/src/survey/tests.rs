@@ -1,5 +1,6 @@
 use super::*;
-use crate::catalog::Tool;
+use crate::catalog::{Snapshot, Tool};
+use crate::databases::Engine;
 use crate::tree::Tree;
 
 const SHOP: &str = "services:
@@ -11,12 +12,14 @@ volumes: {db: , files: }";
 fn survey<'a>(snapshot: &'a Snapshot, members: &[&str], texts: &[(&str, &str)]) -> Survey<'a> {
     let series = Series::new(Tool::Tar, "nas", snapshot, Tree::of(members.iter().chain(texts.iter().map(|it| &it.0))));
     let texts = texts.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned())).collect();
-    let stacks = StackFiles::find(&texts).into_iter().map(|files| (Some(0), files)).collect();
-    let dumps = databases::find_dumps(0, &series)
-        .into_iter()
-        .map(|it| Dump { engine: it.engine.or(Some(Engine::Postgres)), ..it });
-    let contents = Contents { dumps: dumps.collect(), series: vec![series], stacks, configured: Vec::new() };
-    Survey::of(contents, &Hints::default()).unwrap()
+    let stacks = StackFiles::find(&std::rc::Rc::new(texts), &[]).into_iter().map(|files| (Some(0), files)).collect();
+    let dumps = databases::find_dumps(0, &series).into_iter().map(|it| Dump {
+        engine: it.engine.or(Some(Engine::Postgres)),
+        facts: vec!["whole".to_owned(), "rows".to_owned()],
+        ..it
+    });
+    let contents = Contents { dumps: dumps.collect(), series: vec![series], stacks, ..Contents::default() };
+    Survey::of(contents, &Hints::default(), Questions::default()).unwrap()
 }
 
 fn made(day: u32) -> Snapshot {
@@ -25,7 +28,12 @@ fn made(day: u32) -> Snapshot {
 }
 
 fn found(survey: &Survey<'_>) -> Vec<String> {
-    survey.lacks.iter().map(|lack| format!("{}: {}", lack.what, lack.found)).collect()
+    survey
+        .lacks
+        .iter()
+        .map(|lack| format!("{}: {}", lack.what, lack.found))
+        .chain(survey.questions.open.iter().map(|it| format!("{}?", it.id)))
+        .collect()
 }
 
 const DATA: &str = "/var/lib/docker/volumes/shop_db/_data";
@@ -37,24 +45,24 @@ fn all_that_a_stack_lacks_is_named() {
         "/etc/",
         "/etc/passwd",
         "/etc/caddy/",
+        "/etc/caddy/file",
         &format!("{DATA}/PG_VERSION"),
         &format!("{DATA}/postmaster.pid"),
     ];
     let snapshot = made(27);
     let survey = survey(&snapshot, &members, &[("/srv/shop/compose.yaml", SHOP)]);
     let expected = [
-        "stack shop: the backup lacks volume shop_files",
-        "stack shop: the backup lacks /mnt/media",
         "stack shop: the backup lacks its .env, with TAG",
         "stack shop: no digest for web:",
-        "volume shop_db: PostgreSQL was running when it was copied, so it may be damaged",
+        "/mnt/media?",
+        "shop_files?",
     ];
     assert_eq!(found(&survey), expected);
     assert!(survey.may_have("/etc/caddy") && !survey.may_have("/etc/passwd"));
 }
 
 #[test]
-fn a_dump_replaces_only_a_hot_copy_that_is_no_newer() {
+fn a_dump_only_goes_before_a_hot_copy_that_is_no_newer() {
     let loads = |day, pid: &str| {
         let members = [
             "/srv/shop/",
@@ -64,26 +72,25 @@ fn a_dump_replaces_only_a_hot_copy_that_is_no_newer() {
         ];
         let snapshot = made(day);
         let survey = survey(&snapshot, &members, &[("/srv/shop/compose.yaml", SHOP)]);
-        let loads = survey.loads.iter().map(|it| format!("{} {:?}", it.data, Vec::from_iter(it.dumps.keys())));
-        (loads.collect::<Vec<_>>(), found(&survey).iter().any(|it| it.contains("days older")))
+        format!("{:?} {:?}", survey.loads[0].files.unwrap(), Vec::from_iter(survey.loads[0].dumps.keys()))
     };
-    assert_eq!(loads(27, "postmaster.pid"), (vec!["shop_db [\"shop\"]".to_owned()], false));
-    assert_eq!(loads(27, "postgresql.conf"), (vec![], false));
-    assert_eq!(loads(31, "postmaster.pid"), (vec![], true));
+    assert_eq!(loads(27, "postmaster.pid"), "Second [\"shop\"]");
+    assert_eq!(loads(27, "postgresql.conf"), "Clean [\"shop\"]");
+    assert_eq!(loads(31, "postmaster.pid"), "First [\"shop\"]");
 }
 
 #[test]
-fn a_dump_that_fits_two_servers_is_loaded_into_neither() {
+fn a_dump_that_fits_two_servers_is_asked_about() {
     let snapshot = made(27);
     let texts = [("/srv/a/compose.yaml", SHOP), ("/srv/b/compose.yaml", SHOP)];
     let loaded = |dump| {
         let survey = survey(&snapshot, &["/srv/a/", "/srv/b/", dump], &texts);
         (
-            Vec::from_iter(survey.loads.iter().map(|it| it.project.clone())),
-            found(&survey).iter().any(|it| it.contains("which service")),
+            Vec::from_iter(survey.loads.iter().map(|it| survey.stacks[it.stack].project.clone())),
+            found(&survey).iter().any(|it| it.contains("dump@")),
         )
     };
-    assert_eq!(loaded("/opt/all.sql"), (vec![], true));
+    assert!(loaded("/opt/all.sql").1);
     assert_eq!(loaded("/root/.borgmatic/postgresql_databases/b-db-1/shop"), (vec!["b".to_owned()], false));
 }
 
@@ -110,5 +117,5 @@ volumes: {files: , other-cache: }";
         places,
         [("/backup/shop", "/srv/shop"), ("/backup/mine", "shop_files"), ("/backup/other_cache", "shop_other-cache")]
     );
-    assert!(survey.needs(&survey.stacks[0]).own.is_empty());
+    assert!(survey.questions.open.is_empty());
 }

@@ -1,0 +1,211 @@
+//! Corrects the series by the contents of their snapshots: jobs may share a name, and an archive may be an increment.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use runbook_sdk::prelude::*;
+
+use super::{CONTAINER, Catalog, Snapshot, Tool, series_name};
+use crate::dates::{self, DAY};
+use crate::history::LARGE;
+use crate::layout::is_movable;
+use crate::paths::{overlap, parent};
+use crate::tree::Tree;
+use crate::words::{plain, telling};
+
+/// Follows the name of a series, for an earlier snapshot that stands in with some paths.
+pub(super) const EARLIER: &str = "#earlier";
+
+/// The longest chain of increments that is followed.
+const LONGEST_CHAIN: usize = 400;
+
+/// Lists a snapshot, or returns `None` for one that can't be read.
+type List<'l> = &'l dyn Fn(&Snapshot) -> Result<Option<Tree>>;
+
+/// The snapshots of one job, with the files of its newest.
+struct Job {
+    members: Vec<usize>,
+    tree: Tree,
+}
+
+fn is_about_increments(word: &str) -> bool {
+    ["inc", "incr", "incremental", "diff", "differential", "level"]
+        .contains(&word.trim_end_matches(|c: char| c.is_ascii_digit()))
+}
+
+impl Catalog {
+    /// Joins the hosts and series whose names only differ by chance.
+    pub(crate) fn join_names(&mut self) {
+        let has_increments =
+            self.snapshots.iter().any(|it| telling(&it.series).iter().any(|word| is_about_increments(word)));
+        for it in self.snapshots.iter_mut().filter(|it| it.member.is_none() && !it.is_tree) {
+            if it.host.len() == 12 && it.host.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+                (it.series, it.host) = (it.series.replace(&it.host, CONTAINER), CONTAINER.to_owned());
+            }
+            // A dump that is piped into restic, or a folder that is made for one night.
+            let is_passing = |path: &String| {
+                parent(path) == "/" && path.contains('.') || path.contains("/tmp/") || path.contains(".sql")
+            };
+            if it.paths.iter().all(|path| is_passing(path) || dates::family(path) == *path) && self.tool == Tool::Restic
+            {
+                let parts = it.series.split('+').map(|path| {
+                    if it.paths.contains(&format!("/{path}")) { dates::family(path) } else { path.to_owned() }
+                });
+                it.series = series_name(&Vec::from_iter(parts).join("+").replace('*', ""), "all");
+            } else if has_increments && self.tool == Tool::Tar {
+                let words = telling(&it.series).into_iter().filter(|word| !is_about_increments(word));
+                it.series = series_name(&Vec::from_iter(words).join("-"), "all");
+            }
+        }
+    }
+
+    /// Returns the places of the snapshots that [`Self::choose`] returns.
+    fn heads(&self, name: &str, wanted: &str) -> Result<Vec<usize>> {
+        let chosen =
+            self.choose(name, wanted)?.into_iter().filter(|it| it.member.is_none() && !it.is_tree && !it.is_ours);
+        Ok(chosen.filter_map(|it| self.snapshots.iter().position(|other| other == it)).collect())
+    }
+
+    /// Gives each increment the archives that it builds on, whatever their names are.
+    pub(crate) fn link_increments(&mut self, name: &str, wanted: &str, list: List<'_>) -> Result<()> {
+        let is_due = self.tool == Tool::Tar && self.snapshots.len() > 1;
+        let mut heads = if is_due { self.heads(name, wanted)? } else { Vec::new() };
+        heads.sort_unstable();
+        for head in heads.into_iter().rev() {
+            let own = self.snapshots[head].clone();
+            let Some(tree) = list(&own)?.filter(|it| !it.omitted.is_empty() && !own.is_passed_over) else { continue };
+            let shape = |it: &Snapshot| it.series.replace(|c: char| !c.is_alphabetic(), "");
+            let (mut chain, mut omitted) = (vec![head], tree.omitted.clone());
+            for at in (0..head).rev().filter(|at| !self.snapshots[*at].is_tree).take(LONGEST_CHAIN) {
+                let earlier = &self.snapshots[at];
+                // One that can't be read stays in the chain, and so fails it.
+                let files = list(earlier)?.unwrap_or_default();
+                let knows = |path: &String| files.has(path) || files.omitted.contains(path);
+                let is_near = shape(earlier) == shape(&own) || !is_movable(&omitted[0]) && tree.nearest("/").is_implied;
+                if earlier.series == own.series || is_near && omitted.iter().any(knows) {
+                    chain.insert(0, at);
+                    omitted = files.omitted;
+                    if omitted.is_empty() {
+                        break;
+                    }
+                }
+            }
+            let handles = Vec::from_iter(chain.iter().map(|at| self.snapshots[*at].handle.clone()));
+            let linked = BTreeSet::from_iter(chain.iter().map(|at| self.snapshots[*at].series.clone()));
+            self.snapshots[..head]
+                .iter_mut()
+                .filter(|it| linked.contains(&it.series))
+                .for_each(|it| it.is_passed_over = true);
+            for (count, at) in chain.into_iter().enumerate() {
+                (self.snapshots[at].others, self.snapshots[at].series) =
+                    (handles[..count].to_vec(), own.series.clone());
+            }
+        }
+        Ok(())
+    }
+
+    /// Splits each series whose snapshots don't cover the same things.
+    pub(crate) fn split_jobs(&mut self, name: &str, wanted: &str, list: List<'_>) -> Result<()> {
+        for head in self.heads(name, wanted)? {
+            let own = self.snapshots[head].clone();
+            let is_its = |it: &Snapshot| (&it.host, &it.series) == (&own.host, &own.series) && !it.is_passed_over;
+            let all = Vec::from_iter((0..=head).rev().filter(|at| is_its(&self.snapshots[*at])));
+            let is_known = self.tool == Tool::Restic && (own.is_location || !own.paths.iter().all(|it| is_movable(it)));
+            let jobs = if all.len() < 2 || is_known { Vec::new() } else { self.find_jobs(&all, list)? };
+            if jobs.len() < 2 {
+                continue;
+            }
+            let tags = Vec::from_iter(jobs.iter().map(|it| self.snapshots[it.members[0]].tags.clone()));
+            let roots = Vec::from_iter(
+                jobs.iter().map(|it| plain(&dates::family(it.tree.roots().first().unwrap_or(&"")), "-")),
+            );
+            let names = [tags, roots].into_iter().find(|it| BTreeSet::from_iter(it).len() == jobs.len());
+            let names = names.unwrap_or_else(|| (1..=jobs.len()).rev().map(|it| it.to_string()).collect());
+            self.snapshots[head].is_named = own.handle == wanted;
+            for at in all {
+                match jobs.iter().position(|it| it.members.contains(&at)) {
+                    Some(job) => self.snapshots[at].series.extend(["#", &names[job]]),
+                    None => self.snapshots[at].is_passed_over = at < jobs[0].members[0],
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Goes back through a series until no new job has appeared for a while.
+    fn find_jobs(&self, newest_first: &[usize], list: List<'_>) -> Result<Vec<Job>> {
+        let (mut jobs, mut known, newest) = (Vec::<Job>::new(), 0, &self.snapshots[newest_first[0]]);
+        let mut tags = BTreeSet::new();
+        for &at in newest_first {
+            let it = &self.snapshots[at];
+            // borgmatic gives a weekly job the name of a daily one.
+            let is_far = known >= jobs.len().max(1) * if self.tool == Tool::Borg { 8 } else { 3 };
+            let is_costly = it.packed >= LARGE && newest.time - it.time > DAY / 4;
+            if !(tags.len() < 200 && tags.insert(&it.tags)) && (is_far || is_costly) {
+                continue;
+            }
+            let Some(tree) = list(it)? else { continue };
+            let rated = jobs.iter_mut().filter_map(|job| Some((self.likeness(job, it, &tree)?, job)));
+            if let Some((_, job)) = rated.max_by_key(|it| it.0) {
+                job.members.push(at);
+                known += 1;
+            } else {
+                jobs.push(Job { members: vec![at], tree });
+                known = 0;
+            }
+        }
+        Ok(jobs)
+    }
+
+    /// Rates how well an earlier snapshot fits a job. Returns `None` if it's of another one.
+    fn likeness(&self, job: &Job, earlier: &Snapshot, tree: &Tree) -> Option<(bool, usize, std::cmp::Reverse<u64>)> {
+        let (newest, roots) =
+            (&self.snapshots[job.members[0]], |it: &Tree| Vec::from_iter(it.roots().into_iter().map(dates::family)));
+        let (ours, theirs) = (roots(&job.tree), roots(tree));
+        let meet = ours.iter().any(|one| theirs.iter().any(|other| overlap(one, other) && one != "/etc"));
+        let is_kept = |(path, old): &(&str, &crate::tree::Entry)| {
+            job.tree.get(path).is_some_and(|it| (it.bytes, &it.time) == (old.bytes, &old.time))
+        };
+        let (kept, is_tagged_alike) = (tree.files_in("/").filter(is_kept).count(), newest.tags == earlier.tags);
+        let is_loose = !tree.nearest("/").is_implied || theirs.iter().all(|it| is_movable(it));
+        let is_same = match is_loose {
+            true if !is_tagged_alike => 2 * kept > tree.files_in("/").count() && kept > 9,
+            true => {
+                kept > 0
+                    || newest.time - earlier.time > DAY / 4 && (meet || self.tool != Tool::Borg)
+                    || meet && self.tool == Tool::Tar
+            }
+            false => meet || ours.is_empty() || ours == theirs,
+        };
+        is_same.then_some((
+            is_tagged_alike,
+            kept,
+            std::cmp::Reverse(tree.nearest("/").bytes.abs_diff(job.tree.nearest("/").bytes)),
+        ))
+    }
+
+    /// Lets earlier snapshots stand in with some paths, which are listed by the snapshots' IDs.
+    pub(crate) fn take_earlier(&mut self, earlier: &BTreeMap<String, Vec<String>>) -> Result<()> {
+        for (number, (id, paths)) in earlier.iter().enumerate() {
+            let old = self
+                .snapshots
+                .iter()
+                .find(|it| it.id == *id)
+                .context(format!("earlier: the backup has no snapshot {id}"))?
+                .clone();
+            self.snapshots
+                .iter_mut()
+                .filter(|it| it.series == old.series)
+                .for_each(|it| it.without.extend(paths.clone()));
+            let series = old.series.clone() + &EARLIER.repeat(number + 1);
+            self.snapshots.push(Snapshot {
+                series,
+                only: paths.clone(),
+                without: Vec::new(),
+                is_passed_over: false,
+                ..old
+            });
+        }
+        self.snapshots.sort_by_key(|it| it.time);
+        Ok(())
+    }
+}
