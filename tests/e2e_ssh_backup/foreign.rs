@@ -420,3 +420,28 @@ fn the_folder_above_a_repository_and_our_own_backups_lead_to_the_right_command()
     home.env.write("password", format!("{PASSWORD} \n"));
     inspect(&home, "/mnt/b/repo", &["--password-file", "password"]).code(1).stderr_has("runbook recover");
 }
+
+#[test]
+fn increments_by_date_are_laid_over_the_full_archive() {
+    let home = home();
+    home.sh("cd /; tar -cf /mnt/b/srv-full-2020-01-01.tar srv/app srv/wiki; echo new > srv/wiki/page\n\
+        tar -cf /mnt/b/srv-incr-2020-01-02.tar srv/wiki/page; date > srv/app/late; tar -cf /mnt/b/srv-incr-2020-01-03.tar srv/app/late");
+    let had = state(&home);
+    home.sh("rm -r /srv/app /srv/wiki");
+    inspect(&home, "/mnt/b", &[]).ok();
+    exec(&home, "srv-restore.toml").ok();
+    assert_eq!(state(&home), had);
+}
+
+#[test]
+fn a_night_that_rsync_has_not_finished_is_asked_about() {
+    let home = home();
+    let had = state(&home);
+    home.sh("for day in 1 2; do rsync -aHR /srv/app /srv/wiki /mnt/b/2020-01-0$day; done; rm -r /srv/app /srv/wiki\n\
+        cd /mnt/b/2020-01-02/srv/wiki; mv page .page.Xk29aB");
+    inspect(&home, "/mnt/b", &[]).ok().stdout_has("interrupted");
+    exec(&home, "b-restore.toml").code(1);
+    inspect(&home, "/mnt/b", &["--answer", "night@b:/srv/wiki=earlier"]).ok();
+    exec(&home, "b-restore.toml").ok();
+    assert_eq!(state(&home), had);
+}

@@ -152,3 +152,39 @@ fn from_each_format_of_home_assistant() {
         run(&house, &["exec", "homeassistant-prove.toml"]).ok();
     }
 }
+
+#[test]
+fn an_earlier_night_replaces_the_rows_too_and_the_test_restore_notices_what_a_recovery_would_miss() {
+    let house = House::with_system(1, System::Debian12);
+    let nas = house.start_nas("h1");
+    let night = |change: &str, day: &str| {
+        let dump = "docker exec shop-db-1 sh -c 'rm -rf /tmp/d; pg_dump -U shop -Fd -f /tmp/d shop'; docker cp shop-db-1:/tmp/d /srv/shop";
+        call(
+            &nas,
+            &format!(
+                "{change}; {dump}; tar -cf /mnt/backup/old-$(date -d {day} +%F).tar /srv $volumes/notes_data; date -d {day} +%F"
+            ),
+        )
+    };
+    let first = night("set_up >&2", "-2days");
+    night("sql 'delete from orders where n > 1900'", "today");
+    let (inspect, test) = (["inspect", "/mnt/backup", "--to", "nas"], ["exec", "--abandon", "old-prove.toml"]);
+    run(&house, &inspect).ok();
+    run(&house, &test).ok();
+    night("sed -i 's|data:/data|&, /opt:/more|' /srv/notes/compose.yaml", "today");
+    run(&house, &test).code(1).stderr_has("has other mounts");
+
+    crate::house::wipe(&nas);
+    let (restore, rows) = (["exec", "--abandon", "old-restore.toml", "--var", "existing=replace"], || {
+        call(&nas, "sql 'select count(*) from orders'")
+    });
+    run(&house, &restore[..3]).ok();
+    assert_eq!(rows(), "1900");
+    call(&nas, "sql \"alter role shop password 'other'\"");
+    run(&house, &restore[..3]).code(1).stderr_has("shop can't log in");
+    run(&house, &[&inspect[..], &["--snapshot", &first]].concat()).ok();
+    run(&house, &restore[..3]).code(1).stderr_has("has other data");
+    call(&nas, "stop_all");
+    run(&house, &restore).ok();
+    assert_eq!(rows(), "2000");
+}

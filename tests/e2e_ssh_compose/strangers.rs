@@ -79,6 +79,9 @@ fn recover(house: &House, new: &DockerHost<'_>, choices: &Choices) -> Result<usi
         }
         run(&["exec", "--abandon", "--yes", &written[0]]).code(1).stderr_has("questions are open");
         answers.extend(questions.iter().map(answer));
+        if answers.iter().any(|it| it.ends_with("=empty")) {
+            return Err(format!("it doesn't find data that are there: {json:#}"));
+        }
         eprintln!("{}\n{answers:?}", json["questions"]);
     };
     let text = std::fs::read_to_string(house.env.work().join(&written[0])).expect("it's written");

@@ -146,7 +146,9 @@ fn risks_of_a_reboot(facts: &Facts, mounts: &[Mount]) -> Vec<Covered> {
     all.extend(by_hand.map(|it| Protection::Fragile.of(it, "no unit has started it")));
     let is_view = |it: &Mount| {
         !it.is_disk
-            && (it.used > 0 || is_among("tmpfs fuse.mergerfs", &it.kind))
+            && (it.used > 0
+                || it.kind == "overlay" && !it.id.ends_with(" /")
+                || is_among("tmpfs fuse.mergerfs", &it.kind))
             && !is_among(
                 "/run /dev /sys /etc /usr /var/snap /var/lib/lx* /var/lib/incus /var/lib/containers /var/lib/ceph",
                 &it.point,

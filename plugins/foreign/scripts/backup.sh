@@ -1,5 +1,5 @@
 # Reads the backup at $BACKUP_REPOSITORY, with $BACKUP_PASSWORD and $BACKUP_KEY. Nothing here writes to it or locks it.
-# shellcheck disable=SC2154 # begin.sh sets $private, $summary_awk and $securetar_py.
+# shellcheck disable=SC2030,SC2031,SC2154 # begin.sh sets some variables, and each increment has its own $archive.
 repository=${BACKUP_REPOSITORY:-}
 archive_ending='\.(tar|t[gbx]z|tbz2|tzst)([^/]*\.(gz|zst|xz|bz2|gpg|pgp|age))?'
 
@@ -107,16 +107,18 @@ for_each_increment() (
   done
 )
 
-# Makes one listing of those of a chain, the newest first. It has an earlier file only if the newest archive names it.
+# Makes one listing of those of a chain, the newest first. If the newest archive lists its folders, it decides which
+# earlier files still exist.
 join_increments() {
   [ -s "$private/others" ] || { cat; return; }
   awk -v archives="$(wc -l < "$private/others")" '
     /^block [0-9]+: \*\* Block of NULs/ { ended++; next }
+    /^[DNY] / && !ended { has_lists = 1 }
     /^N / && !ended { wanted[path substr($0, 3)] }
     !match($0, /^block [^ ]+ +[^ ]+ +[^ ]+ +[^ ]+ +[^ ]+ +[^ ]+ +/) { next }
     { path = substr($0, RLENGTH + 1) }
     $3 ~ /^[lh]/ { sub(/ (->|link to) .*/, "", path) }
-    !ended || path in wanted { print; delete wanted[path] }
+    !ended || path in wanted || !has_lists && !(path in seen) { print; delete wanted[path]; if (!has_lists) seen[path] }
     { plain = "/" path; gsub(/\/(\.?\/)+/, "/", plain) }
     $3 ~ /^[lh]/ && plain in folders { print "escapes", path }
     { while (sub(/\/[^\/]*$/, "", plain) && !(plain in folders)) folders[plain] }

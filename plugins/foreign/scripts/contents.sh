@@ -50,6 +50,21 @@ look_resolved() {
   print_text "$private/resolved" "$name" | sed "s|$private/copies|/runbook-copies|g"
 }
 
+# look_mount_sums PATH...: prints for each Compose file a checksum of what it mounts and includes.
+look_mount_sums() {
+  look_at_copies "$@"
+  for path; do sed 's/#.*//' "$copies$path" | grep -aoE '[^][ ,"]+:/[^/][^][ ,"]*|source:.*|include:|env_file:' | sort | cksum; done
+}
+
+# look_local_images IMAGE...: prints those that this host has, but not from a registry.
+look_local_images() {
+  for image; do
+    digests=$(docker image inspect -f '{{.RepoDigests}}' -- "$image" 2> /dev/null) || continue
+    name=${image##*/}
+    case $digests in *"${name%%[:@]*}@"*) ;; *) timeout 60 docker manifest inspect -- "$image" > /dev/null || echo "$image" ;; esac
+  done
+}
+
 print_copy() { if [ -f "$copies$1" ]; then cat "$copies$1"; else print_file "$1"; fi 2> /dev/null; }
 
 # look_dump PATH: prints as a text what kind of dump a file is, whether it's whole, and its databases, owners and tables.
@@ -62,6 +77,7 @@ look_dump() {
       # The database's name follows a header, which is shorter since version 1.15 of the format.
       [ "$(print_dump "$private/dump" | od -An -tu1 -j 6 -N 1)" -lt 15 ] && start=57 || start=53
       print_dump "$private/dump" | tail -c "+$start" | head -c 64 | tr '\0' '\n' | sed -n '1s/^./ of &/p'
+      [ "${1##*/}" != toc.dat ] || { printf ' whole\n rows\n'; return; }
       [ "$(print_copy "$1" | decompress_like "$private/dump" | tail -c 5 | tr -d '\0' | wc -c)" != 0 ] || printf ' whole\n rows\n' ;;
     postgres | mysql) print_copy "$1" | decompress_like "$private/dump" | outline_sql ;;
   esac 2> /dev/null

@@ -116,7 +116,14 @@ new_postgres_database() {
 }
 
 print_sql() {
-  if [ "$kind" = custom ]; then print_dump "$dump" | postgres_run template1 pg_restore -f -; else print_dump "$dump"; fi
+  case $kind:$dump in
+    custom:*/toc.dat)
+      # shellcheck disable=SC2016 # The container expands it.
+      tar -C "${dump%/*}" -cf - . | server_exec -i "$container" sh -ec 'copy=$(mktemp -d)
+        trap "rm -rf $copy" EXIT; tar -C "$copy" -xf -; pg_restore -f - "$copy"' ;;
+    custom:*) print_dump "$dump" | postgres_run template1 pg_restore -f - ;;
+    *) print_dump "$dump" ;;
+  esac
 }
 
 # The dump of one database doesn't have the roles that own its tables. Each one that is missed is made.

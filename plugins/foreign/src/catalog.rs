@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use runbook_backup_core::{proof, time};
 use runbook_sdk::prelude::*;
 
+pub(crate) use self::jobs::is_increment;
 use crate::dates::{self, DAY};
 use crate::words::{list, telling};
 

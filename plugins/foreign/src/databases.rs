@@ -123,7 +123,7 @@ impl Dump {
 
 pub(crate) fn is_named_like_a_dump(name: &str) -> bool {
     let name = [".gz", ".zst", ".xz", ".bz2"].iter().find_map(|ending| name.strip_suffix(ending)).unwrap_or(name);
-    [".sql", ".psql", ".dump", ".pgdump"].iter().any(|ending| name.ends_with(ending))
+    [".sql", ".psql", ".dump", ".pgdump", "toc.dat"].iter().any(|ending| name.ends_with(ending))
 }
 
 /// Sorts files into families whose names only differ in dates. Each has its newest first.

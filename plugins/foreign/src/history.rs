@@ -10,7 +10,7 @@ use runbook_sdk::prelude::*;
 use crate::backup::Backup;
 use crate::catalog::Snapshot;
 use crate::layout::{Layout, Series};
-use crate::paths::{file_name, is_in, parent};
+use crate::paths::{file_name, is_in, join, parent};
 use crate::tree::Tree;
 
 /// The snapshots that are listed, counted back from the chosen one.
@@ -186,6 +186,14 @@ impl Expected {
         let (mut alarms, mut before, mut after) =
             (BTreeMap::<String, Loss>::new(), old[0].tree.clone(), now.tree.clone());
         let parts = Layout::of(&old).parts.into_iter().map(|part| part.source);
+        // rsync writes into `.NAME.XXXXXX`.
+        let is_unfinished = |path: &str| {
+            let name =
+                file_name(path).strip_prefix('.').and_then(|it| it.rsplit_once('.')).filter(|it| it.1.len() == 6);
+            name.is_some_and(|it| it.0.contains('.') || old[0].tree.has(&join(parent(path), it.0)))
+                && !old[0].tree.has(path)
+        };
+        let is_cut_off = now.snapshot.is_tree && now.tree.files_in("/").any(|it| is_unfinished(it.0));
         // Inner paths come first, so that a folder only rings for what else it has lost.
         for path in BTreeSet::from_iter(parts.chain(mounted.clone())).into_iter().rev() {
             let (had, today) = (self.measure(&path, &before).lasting, now.tonight(&path));
@@ -203,15 +211,38 @@ impl Expected {
                     && (!is_dated(file_name(&path)) || before.nearest(&path).is_folder))
                     .then(|| format!("is gone, and had {had}")),
             };
-            let Some(why) = why else { continue };
+            let has = self.measure(&today, &after).lasting.files;
+            let is_lost = |it: &&str| {
+                today == path
+                    && !self.comes_and_goes(&path, it)
+                    && (after.lacks(it) || after.has(it) && !after.has_data(it))
+            };
+            let mut lost = before
+                .all_in(&path)
+                .filter(|it| it.1.files > 0 && (it.1.is_folder || is_cut_off || 10 * has < 9 * had.files))
+                .map(|it| it.0)
+                .filter(is_lost);
+            let fewer = lost.next().filter(|_| {
+                why.is_none() && (has < had.files || is_cut_off) && (is_cut_off || mounted.contains(&path))
+            });
+            let is_slight = fewer.is_some() && !is_cut_off;
+            let fewer = fewer.map(|it| {
+                format!(
+                    "has {has} files, and had {}, such as {it}{}",
+                    had.files,
+                    if is_cut_off { ": rsync was interrupted" } else { "" }
+                )
+            });
+            drop(lost);
+            let Some(why) = why.or(fewer) else { continue };
             let matters =
                 has_collapsed && !is_dated(&path) || after.has(&today) || mounted.iter().any(|it| is_in(it, &path));
-            if matters && is_wanted(&today) {
+            if (matters || is_cut_off) && !is_slight && is_wanted(&today) {
                 alarms.retain(|inner, _| !is_in(inner, &path));
                 alarms.insert(path.clone(), say(&path, &why, true));
                 before.remove(&path);
                 after.remove(&today);
-            } else if !after.has(&today) {
+            } else if is_slight || !after.has(&today) {
                 gone.entry(path.clone()).or_insert_with(|| say(&path, &why, false));
             }
         }

@@ -153,7 +153,7 @@ fn inspect(machine: &Machine, wanted: &Wanted) -> Result<Inspection> {
         if focus.is_empty()
             && sources.any(|(at, path)| !survey.series[at].tree.has(&path) && !survey.series[at].tree.lacks(&path))
         {
-            focus = [survey.mounted(true), vec!["/".to_owned()]].concat();
+            focus = [survey.mounted(false), vec!["/".to_owned()]].concat();
             continue;
         }
         drop(sources);
@@ -185,6 +185,13 @@ fn report(
     for snapshot in chosen.iter().filter(|snapshot| !snapshot.is_add_on()) {
         packages.extend(backup.try_key(snapshot)?);
     }
+    let files = survey
+        .stacks
+        .iter()
+        .flat_map(|it| &it.texts)
+        .filter(|it| it.ends_with("ml"))
+        .filter_map(|it| survey.layout.source_of(it));
+    let files = Vec::from_iter(files.map(|(series, source)| survey.series[series].said(&source)));
     let outline = Outline { survey, catalog: &backup.catalog, chosen, name, packages: &packages, access, accept };
     Ok(Inspection {
         series: series(backup, &survey.series)?,
@@ -192,7 +199,7 @@ fn report(
         lacks: survey.lacks.iter().cloned().chain(left_out).collect(),
         questions: survey.questions.open.clone(),
         restore: outline.restore(),
-        prove: outline.prove(),
+        prove: outline.prove(&crate::prove::mount_sums(backup, &survey.series, &files)?),
         packages: packages.iter().map(|package| (*package).to_owned()).collect(),
         name: plain(name, "-"),
         tool: backup.catalog.tool.name().to_owned(),

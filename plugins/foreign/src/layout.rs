@@ -145,7 +145,8 @@ impl<'a> Series<'a> {
     pub(crate) fn set(&mut self, source: &str, place: &str) {
         self.places.retain(|other, _| !self.guessed.contains(other) || !is_in(other, source));
         self.guessed.retain(|other| !is_in(other, source));
-        self.places.insert(source.to_owned(), place.to_owned());
+        let volume = Some(crate::paths::place_at(place)).filter(|it| is_volume_name(it));
+        self.places.insert(source.to_owned(), volume.unwrap_or_else(|| place.to_owned()));
     }
 
     pub(crate) fn guess(&mut self, source: &str, place: &str) {
@@ -267,6 +268,7 @@ impl<'a> Series<'a> {
             None
         } else if holds_volumes(folder)
             || holds_volumes(parent(folder))
+            || is_in(folder, "/var/lib/docker/containers")
             || self.snapshot.member.is_some() && source == place
             || folder == "/var/lib/docker/volumes"
             || name == "bootstrap" && folder.ends_with("borgmatic")

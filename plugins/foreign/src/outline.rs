@@ -3,7 +3,7 @@
 mod stacks;
 mod toml;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_sdk::prelude::*;
 
@@ -117,9 +117,9 @@ impl Outline<'_> {
         if let Some(version) = &survey.home_assistant {
             add_home_assistant(&mut steps, version);
         }
-        stacks::add_all(&mut steps, survey);
+        let unless = stacks::add_all(&mut steps, survey);
         if let Some(with) = system {
-            steps.add("services", "backup/start-system", &[("timeout", json!("1h"))], &with);
+            steps.add("services", "backup/start-system", &[("unless", unless), ("timeout", json!("1h"))], &with);
         }
         steps.into_text()
     }
@@ -207,6 +207,19 @@ impl Outline<'_> {
             ("into", into.into()),
             ("empty", loads.iter().map(|load| literal(&load.data)).collect()),
             ("server_files", with_files.iter().map(|load| literal(&load.data)).collect()),
+            (
+                "seen",
+                data(json!(selection::landmarks(
+                    series,
+                    &Vec::from_iter(
+                        self.survey
+                            .loads
+                            .iter()
+                            .flat_map(|it| it.dumps.values())
+                            .map(|it| crate::dates::family(&it.0.source))
+                    )
+                ))),
+            ),
             ("present", data(json!(self.survey.present))),
             (
                 "notes",
@@ -223,22 +236,32 @@ impl Outline<'_> {
         ]
     }
 
-    pub(crate) fn prove(&self) -> String {
+    pub(crate) fn prove(&self, definitions: &BTreeMap<String, String>) -> String {
         let Survey { series, databases, sqlite, .. } = self.survey;
         let mut steps =
             self.begin(false, !sqlite.is_empty() || databases.iter().any(|files| files.engine == Engine::Sqlite));
         let used = self.used_series();
         let snapshots = series.iter().map(|it| it.snapshot).filter(|it| used.contains(it.series.as_str()));
-        let days = snapshots.map(|snapshot| self.catalog.patience(snapshot)).max().unwrap_or(2);
-        let with = [("series", self.series_input()), ("max_age", json!(format!("{days}d")))];
-        steps.add("fresh", "foreign/look", &[("on_failure", json!("continue"))], &with);
-
+        let mut by_days = BTreeMap::<_, Vec<_>>::new();
+        snapshots.for_each(|it| by_days.entry(self.catalog.patience(it)).or_default().push(literal(it.job())));
+        for (days, names) in &by_days {
+            let with = [
+                ("series", if by_days.len() > 1 { json!(names) } else { self.series_input() }),
+                ("max_age", json!(format!("{days}d"))),
+            ];
+            steps.add("fresh", "foreign/look", &[("on_failure", json!("continue"))], &with);
+        }
+        let services = self.survey.stacks.iter().flat_map(|it| it.started());
+        let mut images = BTreeSet::from_iter(services.clone().map(|it| &it.image));
+        images.retain(|image| !services.clone().any(|it| it.is_built && it.image == **image));
         let is_shared = |(name, value): &(&str, Value)| {
-            ["paths", "volumes", "into", "empty", "left_out"].contains(name) && !toml::is_empty(value)
+            ["paths", "volumes", "into", "empty", "left_out", "seen"].contains(name) && !toml::is_empty(value)
         };
         let recovery = self.restore_inputs().into_iter().filter(is_shared);
         let with = [
             ("unanswered", data(json!(self.open_questions()))),
+            ("definitions", json!(definitions)),
+            ("images", data(json!(images))),
             ("servers", stacks::trials(self.survey)),
             ("recovery", recovery.collect()),
             ("recovery_snapshot", literal(&self.access.snapshot)),

@@ -39,13 +39,19 @@ pub(crate) struct Wanted {
     /// Servers that come back as with `foreign/load`, each in a container without a network. Their places are those of `recovery`.
     #[input(default)]
     servers: BTreeMap<String, servers::Trial>,
+    /// A checksum of the mounts in each Compose file, as the inspection has found them. The test fails once they differ.
+    #[input(default)]
+    definitions: BTreeMap<String, String>,
+    /// The images that the recovery pulls. The test fails for one that this host has, and no registry.
+    #[input(default)]
+    images: Vec<String>,
     /// The questions that the inspection has left open. The test fails for them.
     #[input(default)]
     unanswered: Vec<String>,
     /// Folders of databases that were running when they were copied, and of which only the files are checked.
     #[input(default)]
     data_only: Vec<String>,
-    /// These inputs of the written recovery: `paths`, `volumes`, `into`, `empty` and `left_out`. The test fails if they no longer fit the backup.
+    /// These inputs of the written recovery: `paths`, `volumes`, `into`, `empty`, `seen` and `left_out`. The test fails if they no longer fit the backup.
     recovery: Option<Selection>,
     /// The `snapshot` of that recovery. The test fails once there is a newer one.
     #[input(default = "")]
@@ -180,6 +186,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
             );
         }
         ensure!(wanted.unanswered.is_empty(), "{}", crate::outline::unanswered(&wanted.unanswered));
+        if !wanted.images.is_empty() {
+            let local = list(bare.look(Job::of("look_local_images", &wanted.images))?.lines());
+            ensure!(
+                local.is_empty(),
+                "a new host can't pull {local}. Push it to a registry, or take it out of the step's `images`"
+            );
+        }
         for (name, server) in &wanted.servers {
             let stage =
                 append(&wanted.scratch, &format!("/.runbook-{}-{}", plain(&wanted.name, "-"), plain(name, "-")));
@@ -199,9 +212,34 @@ fn misfit(backup: &Backup<'_>, wanted: &Wanted, all: &[Series<'_>], chosen: &[&S
     if let Some(newer) = backup.passed_over(&wanted.name, &wanted.recovery_snapshot)? {
         return Ok(Some(format!("it {newer}")));
     }
+    let sums = mount_sums(backup, all, &Vec::from_iter(wanted.definitions.keys().cloned()))?;
+    if let Some((file, _)) = wanted.definitions.iter().find(|(file, sum)| sums.get(*file) != Some(sum)) {
+        return Ok(Some(format!("{file} is gone, or has other mounts")));
+    }
     let Some(recovery) = wanted.recovery.as_ref().filter(|it| !it.is_empty()) else { return Ok(None) };
     let new = recovery.missed(all, chosen)?;
     Ok((!new.is_empty()).then(|| format!("it doesn't restore {}", list(new))))
+}
+
+/// Returns a checksum of the mounts in each of some Compose files, which are given as `SERIES:/PATH`.
+pub(crate) fn mount_sums(
+    backup: &Backup<'_>,
+    all: &[Series<'_>],
+    files: &[String],
+) -> Result<BTreeMap<String, String>> {
+    let mut sums = BTreeMap::new();
+    for series in all {
+        let own = files.iter().filter_map(|it| Some((it.clone(), series.tonight(it.strip_prefix(&series.said(""))?))));
+        let (names, paths): (Vec<_>, Vec<_>) = own.filter(|it| !series.tree.lacks(&it.1)).unzip();
+        if !paths.is_empty() {
+            sums.extend(
+                names.into_iter().zip(
+                    backup.look_into(series.snapshot, Job::of("look_mount_sums", paths))?.lines().map(str::to_owned),
+                ),
+            );
+        }
+    }
+    Ok(sums)
 }
 
 /// Returns the room that paths of a snapshot take, and the number of their files.

@@ -128,7 +128,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Restored> {
     if !wanted.selection.left_out.is_empty() {
         warn!("not restored: {}", wanted.selection.left_out.join(", "));
     }
-    wanted.notes.iter().for_each(|note| warn!("{note}"));
+    // The end of a run only repeats a few warnings of each step.
+    wanted.notes.chunks(wanted.notes.len().div_ceil(5).max(1)).for_each(|notes| warn!("{}", notes.join("\n")));
     Ok(Restored { restored, kept, ..Restored::default() })
 }
 
@@ -151,7 +152,7 @@ impl<'a> Restore<'a> {
     /// Looks at the places. A folder that is there, such as a clone from git, still gets what its stack mounts.
     fn look_at_places(&self, mut items: Vec<Item<'a>>) -> Result<Staging<'a>> {
         loop {
-            let mut staging = Staging::look(&self.backup.shell, items.clone(), &self.wanted.selection.empty)?;
+            let mut staging = Staging::look(&self.backup.shell, items.clone(), self.wanted)?;
             let mut is_settled = true;
             for spot in &mut staging.spots {
                 let series =
@@ -254,7 +255,7 @@ impl<'a> Restore<'a> {
     fn run(&self, staging: &Staging<'_>) -> Result<()> {
         let (shell, bare) = (&self.backup.shell, self.backup.shell.without_keys());
         let places: Vec<&str> = staging.spots.iter().map(|spot| spot.place.as_str()).collect();
-        let pairs = staging.spots.iter().flat_map(|spot| [spot.place.as_str(), spot.id()]);
+        let pairs = staging.spots.iter().flat_map(|spot| [&spot.place, &spot.id]);
         let calls = staging.calls(self.backup, self.wanted)?;
         let is_done = bare.look_command(Job::of("look_are_done", pairs))?;
         // An undo brings back what was there before a restore that broke off, and nobody can read that any more.

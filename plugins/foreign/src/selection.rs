@@ -1,14 +1,16 @@
 //! The inputs that say what is restored where, and the snapshots that they mean.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_sdk::prelude::*;
 
 use crate::catalog::Snapshot;
+use crate::databases::is_named_like_a_dump;
 use crate::dates::{DAY, family};
 use crate::layout::{Layout, Series};
 use crate::paths::{file_name, is_in, is_volume_name, join, overlap, parent, volume_folder};
 use crate::shell::check_word;
+use crate::stacks::FILES;
 use crate::words::list;
 
 /// The inputs that choose parts of a backup.
@@ -30,6 +32,9 @@ pub(crate) struct Selection {
     /// Restored volumes and folders with the files of the servers that `foreign/load` tries.
     #[input(default)]
     pub(crate) server_files: Vec<String>,
+    /// The Compose files and dumps that `runbook inspect` has seen. New ones beside them are named.
+    #[input(default)]
+    seen: Vec<String>,
     /// Paths of the backup that aren't wanted. They're named at the end of the run.
     #[input(default)]
     pub(crate) left_out: Vec<String>,
@@ -106,7 +111,10 @@ impl Selection {
                 || self.empty.iter().any(|place| is_in(&item.place, place))
         };
         let missed = uncovered(listed, &items, &is_covered);
-        Ok(missed.iter().map(|item| write(chosen, item.snapshot, &item.source)).collect())
+        let new =
+            landmarks(listed, &self.seen).into_iter().filter(|it| !self.seen.is_empty() && !self.seen.contains(it));
+        let new = new.map(|it| format!("the {} of {it}", if is_named_like_a_dump(&it) { "database" } else { "stack" }));
+        Ok(missed.iter().map(|item| write(chosen, item.snapshot, &item.source)).chain(new).collect())
     }
 
     /// Finds the snapshot of each path.
@@ -143,6 +151,14 @@ impl Selection {
     }
 }
 
+/// Returns the families of the Compose files, and of the dumps that lie beside known ones.
+pub(crate) fn landmarks(all: &[Series<'_>], known: &[String]) -> BTreeSet<String> {
+    let paths =
+        all.iter().flat_map(|it| it.tree.named(|name| FILES.contains(&name) || is_named_like_a_dump(name))).map(family);
+    let is_beside = |path: &str| known.iter().any(|it| is_named_like_a_dump(it) && parent(it) == parent(path));
+    paths.filter(|it| !is_named_like_a_dump(it) || is_beside(it)).collect()
+}
+
 /// Returns the items of a layout.
 pub(crate) fn of_layout<'a>(all: &[Series<'a>], layout: &Layout) -> Vec<Item<'a>> {
     let parts = layout.parts.iter().cloned();
@@ -151,7 +167,7 @@ pub(crate) fn of_layout<'a>(all: &[Series<'a>], layout: &Layout) -> Vec<Item<'a>
 
 /// Lets the items whose names have dates stand for those of later nights, too.
 pub(crate) fn follow_dates(all: &[Series<'_>], items: &mut Vec<Item<'_>>) {
-    let mut followed = std::collections::BTreeSet::new();
+    let mut followed = BTreeSet::new();
     for item in items.clone() {
         let Some(series) = all.iter().find(|it| it.snapshot == item.snapshot) else { continue };
         let is_it = |it: &Item<'_>, source: &str| it.snapshot == item.snapshot && it.source == source;

@@ -156,6 +156,9 @@ impl Revival<'_> {
 
     pub(crate) fn change(&self, summary: &str, job: Job) -> Result<Vec<String>> {
         let ended = self.shell.change(summary, self.job(job), |it| it.repeats())?;
+        if ended.is_none() {
+            drop(self.shell.site.machine.cmd(["false"]).observe()?);
+        }
         ended.ok_or_else(|| Error::unknown("the rest depends on what the server has then"))?.ok()
     }
 

@@ -53,6 +53,7 @@ pub(crate) struct Service {
     pub(crate) network_mode: String,
     pub(crate) devices: Vec<String>,
     pub(crate) needs_gpu: bool,
+    pub(crate) is_built: bool,
     pub(crate) user: String,
     pub(crate) command: Vec<String>,
     pub(crate) mounts: Vec<Mount>,
@@ -129,7 +130,7 @@ impl Stack {
         !name.is_empty() && (service.container_name == name || usual.iter().any(|it| it == name))
     }
 
-    pub(crate) fn started(&self) -> impl Iterator<Item = &Service> {
+    pub(crate) fn started(&self) -> impl Iterator<Item = &Service> + Clone {
         self.services.iter().filter(|service| service.is_started())
     }
 

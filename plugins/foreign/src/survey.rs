@@ -17,8 +17,8 @@ pub(crate) use self::lacks::Lack;
 pub(crate) use self::loads::Load;
 use crate::catalog::HOME_ASSISTANT;
 use crate::databases::{self, Configured, Dump, Files};
-use crate::layout::{HOME_ASSISTANT_FOLDER, Layout, Series};
-use crate::paths::{is_in, is_of_each_host, is_volume, join};
+use crate::layout::{HOME_ASSISTANT_FOLDER, Layout, Series, is_movable};
+use crate::paths::{file_name, is_in, is_of_each_host, is_volume, join};
 use crate::questions::Questions;
 use crate::stacks::{Mount, Service, Stack, StackFiles};
 
@@ -60,6 +60,8 @@ pub(crate) struct Survey<'a> {
     /// The mounts that start empty, and those that the host has by itself.
     pub(crate) empty: BTreeSet<String>,
     pub(crate) present: BTreeSet<String>,
+    /// The projects whose variables may be empty.
+    pub(crate) without_values: BTreeSet<String>,
     /// The data folders of the servers that lack a database.
     pub(crate) starved: BTreeSet<String>,
     /// The networks that no stack makes, with their subnets if those matter.
@@ -222,6 +224,17 @@ impl<'a> Survey<'a> {
                 }
                 Some((series, source)) if self.may_have(place) => all.extend([self.series[series].said(&source)]),
                 _ => {}
+            }
+        }
+        // A folder whose place is open may have been the missing one.
+        for series in self.series.iter().filter(|_| or_would) {
+            for place in self.lacking().iter().filter(|it| !self.is_replaced(it)) {
+                let folders = series
+                    .tree
+                    .all_in("/")
+                    .filter(|(path, it)| it.is_folder && is_movable(path) && path.matches('/').count() < 4);
+                let paths = folders.map(|it| it.0).take(200).chain(["/"]).map(|it| join(it, file_name(place)));
+                all.extend(paths.filter(|it| !series.tree.has_data(it)).map(|it| series.said(&it)));
             }
         }
         for (dump, _) in self.loads.iter().flat_map(|it| it.dumps.values()).filter(|it| it.0.server.is_none()) {

@@ -108,7 +108,7 @@ pub(crate) struct Schema {
 /// `runbook inspect`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct InspectBackup {
-    /// A repository, an archive, a folder or a mounted disk, as the host reaches it; or a configuration on this computer
+    /// A repository, an archive, a folder or a disk, as the host reaches it; or a configuration on this computer
     #[arg(value_name = "BACKUP")]
     pub(crate) backup: String,
     /// The host to restore to: a name in hosts.toml, or what you type after ssh [default: this computer]

@@ -32,6 +32,11 @@ fn is_about_increments(word: &str) -> bool {
         .contains(&word.trim_end_matches(|c: char| c.is_ascii_digit()))
 }
 
+/// True if the name of an archive says that it only has changes.
+pub(crate) fn is_increment(name: &str) -> bool {
+    telling(&dates::stem(name)).iter().any(|it| is_about_increments(it) && !it.starts_with("level"))
+}
+
 impl Catalog {
     /// Joins the hosts and series whose names only differ by chance.
     pub(crate) fn join_names(&mut self) {
@@ -72,7 +77,11 @@ impl Catalog {
         heads.sort_unstable();
         for head in heads.into_iter().rev() {
             let own = self.snapshots[head].clone();
-            let Some(tree) = list(&own)?.filter(|it| !it.omitted.is_empty() && !own.is_passed_over) else { continue };
+            let Some(tree) =
+                list(&own)?.filter(|it| (!it.omitted.is_empty() || is_increment(&own.handle)) && !own.is_passed_over)
+            else {
+                continue;
+            };
             let shape = |it: &Snapshot| it.series.replace(|c: char| !c.is_alphabetic(), "");
             let (mut chain, mut omitted) = (vec![head], tree.omitted.clone());
             for at in (0..head).rev().filter(|at| !self.snapshots[*at].is_tree).take(LONGEST_CHAIN) {
@@ -80,11 +89,12 @@ impl Catalog {
                 // One that can't be read stays in the chain, and so fails it.
                 let files = list(earlier)?.unwrap_or_default();
                 let knows = |path: &String| files.has(path) || files.omitted.contains(path);
-                let is_near = shape(earlier) == shape(&own) || !is_movable(&omitted[0]) && tree.nearest("/").is_implied;
+                let is_near = shape(earlier) == shape(&own)
+                    || omitted.iter().all(|it| !is_movable(it)) && tree.nearest("/").is_implied;
                 if earlier.series == own.series || is_near && omitted.iter().any(knows) {
                     chain.insert(0, at);
                     omitted = files.omitted;
-                    if omitted.is_empty() {
+                    if omitted.is_empty() && !(tree.omitted.is_empty() && is_increment(&earlier.handle)) {
                         break;
                     }
                 }

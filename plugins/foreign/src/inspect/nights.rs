@@ -62,7 +62,7 @@ impl<'n> Nights<'n> {
             let way = earlier.map_or(choice("skip", "go on without it"), |it| {
                 choice("earlier", format!("take {} ({})", backup.name_of(it), it.said(time::now())))
             });
-            let text = format!("{} can't be read: {}", snapshot.series, error.message().replace('\n', " "));
+            let text = format!("A snapshot can't be read: {}", error.message().replace('\n', " "));
             self.note(snapshot, format!("{text}. The recovery will {}", way.means), String::new());
             self.questions.ask(format!("damaged@{}", backup.name_of(snapshot)), text, vec![way]);
             access.pass_over.push(snapshot.id.clone());
@@ -100,7 +100,8 @@ impl<'n> Nights<'n> {
                 losses.extend((!losses.iter().any(|it| it.rings && is_in(&loss.path, &it.path))).then_some(loss));
             }
             for Loss { path, text, good, rings } in losses.into_iter().filter(|it| !it.good.is_empty()) {
-                let id = format!("night@{}", series.said(&path));
+                let id =
+                    format!("night@{}", if snapshot.series.contains('+') { path.clone() } else { series.said(&path) });
                 if self.seen.contains(&id) || snapshot.without.iter().any(|it| is_in(&path, it)) {
                     continue;
                 }

@@ -45,8 +45,8 @@ pub(super) fn add_preparation(steps: &mut Steps, survey: &Survey<'_>) {
     }
 }
 
-/// Adds each stack after those whose networks, containers and databases it uses.
-pub(super) fn add_all(steps: &mut Steps, survey: &Survey<'_>) {
+/// Adds each stack after those whose networks, containers and databases it uses. Returns the condition that one has failed.
+pub(super) fn add_all(steps: &mut Steps, survey: &Survey<'_>) -> Value {
     let all = &survey.stacks;
     let meet = |a: usize, b: usize, fits: &dyn Fn(&Network, &Network) -> bool| {
         networks(&all[a]).any(|own| networks(&all[b]).any(|it| it.name == own.name && fits(own, it)))
@@ -69,6 +69,11 @@ pub(super) fn add_all(steps: &mut Steps, survey: &Survey<'_>) {
         let earlier = last.iter().filter(|it| logs_in(&at, it.0)).flat_map(|it| it.1.clone()).collect();
         last.insert(at, add_stack(steps, survey, at, earlier));
     }
+    any_failed(&Vec::from_iter(last.into_values().flatten()))
+}
+
+fn any_failed(ids: &[String]) -> Value {
+    json!(Vec::from_iter(ids.iter().map(|it| format!("steps.{it}.outcome in ['failed', 'skipped']"))).join(" or "))
 }
 
 fn sources(load: &Load) -> [(&'static str, Value); 6] {
@@ -86,10 +91,9 @@ fn sources(load: &Load) -> [(&'static str, Value); 6] {
 fn add_stack(steps: &mut Steps, survey: &Survey<'_>, at: usize, mut earlier: Vec<String>) -> Vec<String> {
     let (stack, loads) = (&survey.stacks[at], Vec::from_iter(survey.loads.iter().filter(|it| it.stack == at)));
     let mut add = |suffix: &str, uses: &str, with: &[(&str, Value)]| {
-        let failures = Vec::from_iter(earlier.iter().map(|it| format!("steps.{it}.outcome in ['failed', 'skipped']")));
         let keys = [
             ("on_failure", json!("continue")),
-            ("unless", json!(failures.join(" or "))),
+            ("unless", any_failed(&earlier)),
             ("timeout", json!((uses == "foreign/load").then_some("24h"))),
         ];
         let with = Vec::from_iter(with.iter().map(|(name, value)| (*name, data(value.clone()))));
@@ -117,6 +121,7 @@ fn add_stack(steps: &mut Steps, survey: &Survey<'_>, at: usize, mut earlier: Vec
                 ("project", json!(Some(&stack.project).filter(|it| *it != file_name(&folder)))),
                 ("files", files.filter(|_| !stack.is_default || added.is_some()).collect()),
                 ("env_files", json!(stack.env_files)),
+                ("unset", json!(survey.without_values.contains(&stack.project).then_some(&stack.unset))),
                 ("env", json!({ "HOME": stack.home })),
                 (
                     "new_volumes",

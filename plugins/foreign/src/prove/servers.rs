@@ -73,7 +73,9 @@ impl Trial {
         let dumps: Vec<_> =
             self.sources.dumps.iter().map(|(name, pattern)| Ok((name, newest(pattern)?))).collect::<Result<_>>()?;
         let mounts = self.mounts.values().filter(|it| **it != self.data || self.sources.files.is_some());
-        let places = outermost(mounts.chain(&self.texts).chain(dumps.iter().map(|it| &it.1.1)).map(String::as_str));
+        let places = outermost(
+            mounts.chain(&self.texts).chain(dumps.iter().map(|it| &it.1.1)).map(|it| it.trim_end_matches("/toc.dat")),
+        );
 
         let clean = Job::of("remove_trial_container", [&container]).then("remove_paths").arg(stage);
         shell.change(&format!("remove the copy of {}", self.data), clean.clone(), |it| it.repeats().at_step_end())?;

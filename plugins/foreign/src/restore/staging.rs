@@ -1,6 +1,6 @@
 //! Looks at the places of a restore, and writes the calls that fill them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_backup_core::measure::RESERVE;
 use runbook_sdk::prelude::*;
@@ -33,6 +33,8 @@ pub(super) struct Spot<'a> {
     pub(super) place: String,
     /// `None` for a place that comes back empty.
     pub(super) item: Option<Item<'a>>,
+    /// The word that its note has once it's restored.
+    pub(super) id: String,
     pub(super) state: State,
     pub(super) bytes: u64,
     /// True if a stack would run on what is there.
@@ -46,20 +48,18 @@ pub(super) struct Spot<'a> {
     obstacle: String,
 }
 
-impl Spot<'_> {
-    /// Returns the word that its note has once it's restored.
-    pub(super) fn id(&self) -> &str {
-        self.item.as_ref().map_or("empty", |item| &item.snapshot.id)
-    }
-}
-
 pub(super) struct Staging<'a> {
     pub(super) spots: Vec<Spot<'a>>,
 }
 
 impl<'a> Staging<'a> {
     /// Looks at the places of the items, and at the empty places that aren't inside those.
-    pub(super) fn look(shell: &Shell<'_>, items: Vec<Item<'a>>, empty: &[String]) -> Result<Self> {
+    pub(super) fn look(shell: &Shell<'_>, items: Vec<Item<'a>>, wanted: &Wanted) -> Result<Self> {
+        // A server that has the dumps of another night isn't done.
+        let nights = BTreeSet::from_iter(
+            items.iter().filter(|_| wanted.access.by_contents).map(|it| it.snapshot.time.to_string()),
+        );
+        let (empty, night) = (&wanted.selection.empty, format!("empty{}", Vec::from_iter(nights).join(",")));
         let mut places: Vec<(String, Option<Item<'a>>)> =
             items.into_iter().map(|it| (it.place.clone(), Some(it))).collect();
         for place in empty {
@@ -72,7 +72,7 @@ impl<'a> Staging<'a> {
         }
         let mut calls = Job::default();
         for (place, item) in &places {
-            calls.add("look_place", [place.as_str(), item.as_ref().map_or("empty", |item| &item.snapshot.id)]);
+            calls.add("look_place", [place, item.as_ref().map_or(&night, |item| &item.snapshot.id)]);
         }
         let answer = shell.without_keys().look(calls)?;
         ensure!(answer.lines().count() == places.len(), "the host hasn't described each place");
@@ -91,7 +91,19 @@ impl<'a> Staging<'a> {
             };
             let free = free.parse().map_err(|_| unreadable())?;
             let [disk, beside, users, obstacle] = [disk, beside, users.trim(), obstacle].map(str::to_owned);
-            Ok(Spot { is_mounted: item.is_none(), place, item, state, bytes: 0, disk, free, beside, users, obstacle })
+            Ok(Spot {
+                id: item.as_ref().map_or(&night, |it| &it.snapshot.id).clone(),
+                is_mounted: item.is_none(),
+                place,
+                item,
+                state,
+                bytes: 0,
+                disk,
+                free,
+                beside,
+                users,
+                obstacle,
+            })
         };
         Ok(Self { spots: places.into_iter().zip(answer.lines()).map(read).collect::<Result<_>>()? })
     }
@@ -111,14 +123,12 @@ impl<'a> Staging<'a> {
             match (state, existing) {
                 (State::Done, _) => {}
                 (State::Data, Some(how)) if how == Existing::Keep || how != Existing::Refuse && !is_mounted => {
-                    warn!("kept {}: it has data already, so it was not restored", said(place));
                     kept.push(place.clone());
                 }
                 (State::Data, Some(Existing::Refuse)) => {
                     conflict!("{} has data already: nothing was changed", said(place))
                 }
                 (State::Bare, Some(Existing::Keep)) if !users.is_empty() && !is_mounted => {
-                    warn!("kept {}: it is in use, so it was not restored", said(place));
                     kept.push(place.clone());
                 }
                 _ if !obstacle.is_empty() => fail!("{} can't be restored on {host}: {obstacle}", said(place)),
@@ -127,6 +137,12 @@ impl<'a> Staging<'a> {
                 }
                 _ => {}
             }
+        }
+        if !kept.is_empty() {
+            warn!(
+                "kept {}: it has data already, or is in use, so it was not restored",
+                Vec::from_iter(kept.iter().map(|it| said(it))).join(", ")
+            );
         }
         self.spots.retain(|spot| !kept.contains(&spot.place));
         Ok(kept)
@@ -235,7 +251,7 @@ impl<'a> Staging<'a> {
         calls = calls.and(Job::new("flush_stages"));
         for (root, spot) in all() {
             let existing = if matches!(spot.state, State::Data | State::Bare) { "move" } else { "keep" };
-            calls.add("put_place", [root, &source(spot), &spot.place, spot.id(), existing]);
+            calls.add("put_place", [root, &source(spot), &spot.place, &spot.id, existing]);
         }
         Ok(calls)
     }

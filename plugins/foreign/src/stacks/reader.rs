@@ -157,6 +157,7 @@ impl Reader<'_> {
             .into_iter()
             .filter_map(|it| it.get("source").unwrap_or(it).as_str()?.split(':').next());
         service.devices.extend(devices.filter(|it| it.starts_with('/')).map(str::to_owned));
+        service.is_built |= !declared["build"].is_null();
         service.needs_gpu |=
             declared["runtime"] == "nvidia" || !declared["deploy"]["resources"]["reservations"]["devices"].is_null();
         match &declared["command"] {

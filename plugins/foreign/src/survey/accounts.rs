@@ -76,7 +76,13 @@ impl Survey<'_> {
     /// Returns the folders that have been offered for mounts.
     pub(super) fn account_for_mounts(&mut self) -> Vec<Spare> {
         let (spares, mut offered) = (self.spares(), Vec::new());
-        let is_loaded = |place: &String| self.loads.iter().any(|it| is_in(place, &it.data));
+        let loaded = Vec::from_iter(
+            self.lacking().into_iter().filter(|place| self.loads.iter().any(|it| is_in(place, &it.data))),
+        );
+        // Spare files of such a server may have more than its dumps.
+        let is_loaded = |place: &String| {
+            loaded.contains(place) && self.candidates(&spares, place).iter().all(|it| it.engine.is_none())
+        };
         for place in
             BTreeSet::from_iter(self.lacking().into_iter().filter(|it| !is_loaded(it)).chain(self.starved.clone()))
         {
@@ -99,7 +105,12 @@ impl Survey<'_> {
                 None => format!("the backup lacks {}", said(&place)),
             };
             let text = format!("{} of {} mounts {}, and {finding}", service.name, stack.project, mount.target);
-            choices.push(choice("empty", "start without those data"));
+            let has_dumps = loaded.contains(&place) && !self.starved.contains(&place);
+            choices.push(if has_dumps {
+                choice("dumps", "only load its dumps")
+            } else {
+                choice("empty", "start without those data")
+            });
             choices.extend(
                 (!is_volume(&place)).then(|| choice("there", "the new host has them, as on a disk that has survived")),
             );
@@ -113,8 +124,9 @@ impl Survey<'_> {
             if self.questions.open.len() > asked {
                 offered.extend(candidates.into_iter().cloned());
             } else if answer == "there" {
+                self.loads.retain(|it| it.data != place);
                 self.present.insert(place);
-            } else {
+            } else if answer == "empty" {
                 self.lack(what, format!("{finding}, so it starts without"), "");
                 self.empty.insert(place);
             }
@@ -267,6 +279,7 @@ impl Survey<'_> {
                 .parts
                 .extract_if(.., |it| !is_volume(&it.place) && !needed.iter().any(|place| overlap(place, &it.place)));
             self.layout.left_out.extend(Vec::from_iter(others.map(|it| (it, ""))));
+            self.databases.retain(|it| self.layout.place_of(it.series, &it.source).is_some());
         } else if !names.is_empty() {
             self.lack(
                 "the host's own services",

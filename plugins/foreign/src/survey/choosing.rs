@@ -6,7 +6,7 @@ use runbook_backup_core::machine::is_among;
 
 use super::{Contents, Survey};
 use crate::databases::{Engine, Server};
-use crate::paths::{append, below, file_name, is_of_each_host, is_volume, join, parent, place_at, usual_path};
+use crate::paths::{append, below, file_name, is_of_each_host, is_volume, join, overlap, parent, place_at, usual_path};
 use crate::questions::choice;
 use crate::records::{self, Record};
 use crate::shell::NOTES;
@@ -71,6 +71,63 @@ impl Survey<'_> {
             self.add_container(record, &contents.records);
         }
         self.stacks.sort_by(|a, b| a.folder.cmp(&b.folder));
+        for mut stack in std::mem::take(&mut self.stacks) {
+            if self.shield_backup(&mut stack, contents.folder.as_deref()) && self.check_redis(&stack) {
+                self.stacks.push(stack);
+            }
+        }
+    }
+
+    /// Keeps a stack from writing to the backup, as a container that prunes it would. Returns false if it doesn't start.
+    fn shield_backup(&mut self, stack: &mut Stack, backup: Option<&str>) -> bool {
+        let (Some(backup), mut is_shielded) = (backup, false) else { return true };
+        for service in stack.services.iter_mut().filter(|it| it.is_started()) {
+            for mount in service.mounts.clone().into_iter().filter(|it| overlap(&it.place, backup)) {
+                let rest = below(backup, &mount.place).unwrap_or_default();
+                let (place, target, is_added) =
+                    (append(&mount.place, rest), append(&mount.target, rest), !mount.is_read_only);
+                service.mounts.retain(|it| it.target != target);
+                service.mounts.push(Mount { place, target, is_added, is_read_only: true, is_elsewhere: true, ..mount });
+                is_shielded |= is_added;
+            }
+        }
+        let what = format!("stack {}", stack.project);
+        if is_shielded && stack.record.is_some() {
+            let choices =
+                vec![choice("skip", "don't start it"), choice("start", "start it, although it may delete there")];
+            let starts = self.questions.ask(
+                format!("writer@{}", stack.project),
+                format!("{} can write to {backup}", stack.project),
+                choices,
+            ) == "start";
+            stack.services.iter_mut().for_each(|it| it.mounts.retain(|mount| !mount.is_elsewhere));
+            self.lack(what, format!("{}it can write to {backup}", if starts { "" } else { "not started, since " }), "");
+            return starts;
+        } else if is_shielded {
+            self.lack(
+                what,
+                format!("it gets {backup} read-only, since that is the backup"),
+                "`docker compose up` ends that",
+            );
+        }
+        true
+    }
+
+    /// Asks about a Redis that would ignore its saved file, and then overwrite it. Returns false if its stack doesn't start.
+    fn check_redis(&mut self, stack: &Stack) -> bool {
+        let logging = stack.started().filter(|it| it.command.join(" ").contains("appendonly yes"));
+        let has = |mount: &Mount, name: &str| self.may_have(&format!("{}/{name}", mount.place));
+        let is_ignored = |it: &&Mount| has(it, "dump.rdb") && !has(it, "appendonlydir") && !has(it, "appendonly.aof");
+        let Some(Mount { place, .. }) = logging.flat_map(|it| &it.mounts).find(is_ignored) else { return true };
+        let text = format!("{place} has dump.rdb and no append-only file, so its server would start empty");
+        let way = "start it without `appendonly yes`, and run `config set appendonly yes`";
+        let choices = vec![
+            choice("skip", format!("only restore the stack; then {way}")),
+            choice("empty", "start it without its keys"),
+        ];
+        let starts = self.questions.ask(format!("redis@{}", stack.project), &text, choices) == "empty";
+        self.lack(format!("stack {}", stack.project), if starts { text } else { format!("not started: {text}") }, way);
+        starts
     }
 
     fn candidate(&mut self, contents: &Contents<'_>, index: Option<usize>, files: &StackFiles) -> Option<Candidate> {
@@ -96,6 +153,14 @@ impl Survey<'_> {
             }
         };
         let ran = (!records.is_empty()).then(|| records.iter().any(|it| it.ran));
+        if ran == Some(true) && (!stack.unset.is_empty() || stack.is_env_encrypted) {
+            let found = format!(
+                "its files lack values, such as of {}, so its containers are made from Docker's records",
+                list(&stack.unset)
+            );
+            self.lack(format!("stack {label}"), found, "write them into .env before you run Compose there");
+            return None;
+        }
         for service in &mut stack.services {
             let Some(record) = records.iter().find(|it| it.label("service") == service.name) else { continue };
             service.ran = (record.ran
@@ -221,7 +286,8 @@ impl Survey<'_> {
                 let all = copies
                     .iter()
                     .map(|it| choice(&it.label, format!("start this one, last changed on {:.10}", it.changed)));
-                let text = format!("There are {} copies of the stack {}", copies.len(), first.stack.project);
+                let text =
+                    format!("There are {} copies or variants of the stack {}", copies.len(), first.stack.project);
                 self.questions.ask(format!("start@{}", first.stack.project), text, all.chain([skip]).collect())
             }
             None => self.questions.offer(id, text, vec![start, skip]),
@@ -234,7 +300,7 @@ impl Survey<'_> {
         for (at, Candidate { stack, label, .. }) in copies.into_iter().enumerate() {
             if answer == label || answer == "start" && at == 0 {
                 self.stacks.push(stack);
-            } else {
+            } else if answer == "skip" || parent(&answer) != label {
                 let why = if answer == "skip" { doubt.unwrap_or(super::UNWANTED) } else { "another copy of it starts" };
                 self.lack(format!("stack {label}"), format!("not started: {why}"), "");
             }

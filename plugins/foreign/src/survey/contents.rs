@@ -35,7 +35,7 @@ const FOREIGN: &str =
 
 /// The files that are certainly no dumps.
 const NO_DUMPS: &str = "*.jpg *.jpeg *.png *.heic *.webp *.gif *.mp3 *.flac *.mp4 *.mkv *.mov *.pdf *.iso *.zip *.json *.yml \
-    *.yaml *.log *.md *.sh *.py *.php *.js *.html *.css *.conf *.env *.tgz *.tar.* toc.dat /etc /usr /boot /var/cache containers";
+    *.yaml *.log *.md *.sh *.py *.php *.js *.html *.css *.conf *.env *.tgz *.tar.* /etc /usr /boot /var/cache containers";
 
 /// The listings and files that have been read of a backup.
 #[derive(Default)]

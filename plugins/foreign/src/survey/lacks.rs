@@ -8,10 +8,11 @@ use runbook_sdk::prelude::*;
 use super::Survey;
 use crate::databases::Engine;
 use crate::dates::DAY;
-use crate::paths::{is_in, is_volume, said};
+use crate::paths::{file_name, is_in, is_volume, said};
 use crate::questions::choice;
 use crate::stacks::Stack;
 use crate::words::list;
+use runbook_backup_core::machine::is_among;
 
 /// Something that a backup lacks.
 #[derive(Debug, Clone, PartialEq, Eq, Output)]
@@ -60,6 +61,27 @@ impl Survey<'_> {
                 let found = format!("it ended {} before the others", time::age(newest - snapshot.time));
                 self.lack(&what, found, "if it's no longer wanted, move its paths to `left_out`");
             }
+            if crate::catalog::is_increment(snapshot.others.first().unwrap_or(&snapshot.handle)) && !snapshot.is_tree {
+                self.lack(&what, "by their names, its archives are increments, and there is no full one", "");
+            }
+            let is_unread = |it: &&str| {
+                is_among(
+                    "*.zip *.7z *.rar *.enc *.lz4 *.tar.*.part* *.tar.*.aa *.tar.*.00* *.sql*.gpg *.sql*.age",
+                    file_name(it),
+                )
+            };
+            let files = series.tree.files_in("/").map(|it| it.0).filter(|_| snapshot.is_beside_archives);
+            let unread = list(files.filter(is_unread).filter(|it| !self.is_used(index, it)));
+            if !unread.is_empty() {
+                let text =
+                    format!("These may be newer backups, and have to be unpacked or joined by hand first: {unread}");
+                self.questions.ask(
+                    format!("unread@{}", snapshot.series),
+                    &text,
+                    vec![choice("skip", "go on without them")],
+                );
+                self.lack(&what, text, "");
+            }
             for why in &series.tree.unread {
                 self.lack(&what, format!("not restored, since it can't be read: {why}"), "");
             }
@@ -88,7 +110,6 @@ impl Survey<'_> {
                     it.contains(".tar")
                         || it.ends_with(".tgz")
                         || it.ends_with(".zip")
-                        || it == "toc.dat"
                         || it.contains(".sql.") && (it.ends_with(".gpg") || it.ends_with(".age"))
                 });
                 Vec::from_iter(paths.filter_map(|it| self.layout.place_of(index, it)))
@@ -118,7 +139,19 @@ impl Survey<'_> {
         if !files.is_empty() {
             self.lack(&what, format!("the backup lacks {files}"), "write that again before the stack starts");
         }
-        let shares = list(stack.mounts().filter(|it| it.is_elsewhere).map(|it| &it.place));
+        if !files.is_empty() || !stack.unset.is_empty() && !stack.is_env_encrypted {
+            let mut choices = vec![choice("later", "you write that once the stack has failed to start, and resume")];
+            choices.extend(files.is_empty().then(|| choice("empty", "they had no values before either")));
+            let text = format!(
+                "{} needs {}, which the backup lacks",
+                stack.project,
+                if files.is_empty() { list(&stack.unset) } else { files }
+            );
+            if self.questions.ask(format!("variables@{}", stack.project), text, choices) == "empty" {
+                self.without_values.insert(stack.project.clone());
+            }
+        }
+        let shares = list(stack.mounts().filter(|it| it.is_elsewhere && is_volume(&it.place)).map(|it| &it.place));
         if !shares.is_empty() {
             self.lack(&what, format!("the data of {shares} are on a share or another disk, and aren't restored"), "");
         }
@@ -142,7 +175,9 @@ impl Survey<'_> {
         if !idle.is_empty() {
             self.lack(&what, format!("not started, since it was stopped or has a profile: {idle}"), "");
         }
-        let added = list(stack.mounts().filter(|it| it.is_added && stack.record.is_none()).map(|it| &it.target));
+        let added = list(
+            stack.mounts().filter(|it| it.is_added && !it.is_elsewhere && stack.record.is_none()).map(|it| &it.target),
+        );
         if !added.is_empty() {
             let found = format!("only {} says what is mounted at {added}", crate::outline::ADDED);
             self.lack(&what, found, "move that into its own Compose file");

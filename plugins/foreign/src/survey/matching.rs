@@ -29,7 +29,7 @@ pub(super) struct Spare {
     is_whole: bool,
     may_move: bool,
     /// The server whose files it is.
-    engine: Option<Engine>,
+    pub(super) engine: Option<Engine>,
 }
 
 /// Returns the outermost path that has all files of a snapshot, if its place is open.
@@ -115,6 +115,17 @@ impl Survey<'_> {
                 let series = &mut self.series[*series];
                 if !series.places.contains_key(source) || series.guessed.contains(source) {
                     series.set(source, place);
+                    // Beside /data/opt, /data/home is /home.
+                    let others = series
+                        .tree
+                        .children(parent(source))
+                        .into_iter()
+                        .filter(|it| parent(place) == "/" && !series.places.contains_key(*it));
+                    let others = Vec::from_iter(others.map(|it| (it.to_owned(), join("/", file_name(it)))));
+                    others
+                        .iter()
+                        .filter(|it| ["/home", "/mnt", "/opt", "/root", "/srv"].contains(&&*it.1))
+                        .for_each(|it| series.set(&it.0, &it.1));
                     return true;
                 }
             }
@@ -164,7 +175,7 @@ impl Survey<'_> {
             &format!("{project} {} 1", service.name),
         ]
         .map(|it| telling(it));
-        let is_common = ["data", "config", "db", "files", "app"].contains(&key);
+        let is_common = engine.is_none() && ["data", "config", "db", "files", "app"].contains(&key);
         let rate = |spare: &'s Spare| {
             let (series, has) =
                 (&self.series[spare.series], |all: &[Vec<String>]| spare.labels.iter().any(|it| all.contains(it)));
@@ -183,7 +194,13 @@ impl Survey<'_> {
                 {
                     Fit::Likely
                 }
-                _ if spare.is_whole || is_target || file_name(&spare.source) == file_name(place) => Fit::Possible,
+                _ if spare.is_whole
+                    || is_target
+                    || engine.is_some() && spare.may_move && parent(&spare.source) == "/"
+                    || file_name(&spare.source) == file_name(place) =>
+                {
+                    Fit::Possible
+                }
                 _ => return None,
             };
             Some((fit, spare))

@@ -18,7 +18,13 @@ fn survey<'a>(snapshot: &'a Snapshot, members: &[&str], texts: &[(&str, &str)]) 
         facts: vec!["whole".to_owned(), "rows".to_owned()],
         ..it
     });
-    let contents = Contents { dumps: dumps.collect(), series: vec![series], stacks, ..Contents::default() };
+    let contents = Contents {
+        dumps: dumps.collect(),
+        series: vec![series],
+        stacks,
+        folder: Some("/mnt/usb".to_owned()),
+        ..Contents::default()
+    };
     Survey::of(contents, &Hints::default(), Questions::default()).unwrap()
 }
 
@@ -56,6 +62,7 @@ fn all_that_a_stack_lacks_is_named() {
         "stack shop: no digest for web:",
         "/mnt/media?",
         "shop_files?",
+        "variables@shop?",
     ];
     assert_eq!(found(&survey), expected);
     assert!(survey.may_have("/etc/caddy") && !survey.may_have("/etc/passwd"));
@@ -118,4 +125,40 @@ volumes: {files: , other-cache: }";
         [("/backup/shop", "/srv/shop"), ("/backup/mine", "shop_files"), ("/backup/other_cache", "shop_other-cache")]
     );
     assert!(survey.questions.open.is_empty());
+}
+
+#[test]
+fn a_stack_only_reads_the_backup() {
+    let snapshot = made(27);
+    let compose = "services: {prune: {image: busybox, volumes: ['/mnt/usb/old:/out', '/mnt:/all']}}";
+    let survey = survey(&snapshot, &["/srv/cron/"], &[("/srv/cron/compose.yaml", compose)]);
+    let shielded = survey.stacks[0].mounts().filter(|it| it.is_added && it.is_read_only);
+    assert_eq!(Vec::from_iter(shielded.map(|it| &it.target)), ["/out", "/all/usb"]);
+}
+
+#[test]
+fn a_redis_that_would_ignore_its_file_is_asked_about() {
+    let (snapshot, compose) =
+        (made(27), "services: {kv: {image: redis, command: --appendonly yes, volumes: [./d:/data]}}");
+    for (other, questions) in [("/srv/kv/d/x", 1), ("/srv/kv/d/appendonlydir/a", 0)] {
+        let survey = survey(
+            &snapshot,
+            &["/srv/kv/", "/srv/kv/d/", "/srv/kv/d/dump.rdb", other],
+            &[("/srv/kv/compose.yaml", compose)],
+        );
+        assert_eq!(survey.questions.open.len(), questions);
+    }
+}
+
+#[test]
+fn the_dumps_of_one_database_are_a_family() {
+    for (one, other, is_same) in [
+        ("db-20261201T020000-v2.5.2-pg18.1.sql.gz", "db-20261202T020000-v2.6.0-pg18.1.sql.gz", true),
+        ("wiki_28-12-2026_03-00.sql", "wiki_01-01-2027_03-01.sql", true),
+        ("daily/wiki-Mon.sql", "last/wiki-latest.sql", true),
+        ("db1-2026-12-01.sql", "db2-2026-12-01.sql", false),
+        ("2026-12-01-wiki.sql", "2026-12-01-wiki-old.sql", false),
+    ] {
+        assert_eq!(crate::dates::family(one) == crate::dates::family(other), is_same, "{one}");
+    }
 }
