@@ -445,3 +445,26 @@ fn a_night_that_rsync_has_not_finished_is_asked_about() {
     exec(&home, "b-restore.toml").ok();
     assert_eq!(state(&home), had);
 }
+
+#[test]
+fn a_folder_that_was_renamed_between_increments_has_its_files() {
+    let home = home();
+    home.sh("night() { sleep 1; tar -g /root/state --exclude=repo -cf /mnt/b/srv-2020-01-0$1.tar /srv; }; cd /srv\n\
+        night 1; mv app/sub app/b; night 2; mv app/b app/c; night 3");
+    let had = state(&home);
+    home.sh("rm -r /srv/app /srv/wiki");
+    inspect(&home, "/mnt/b", &[]).ok();
+    exec(&home, "srv-restore.toml").ok();
+    assert_eq!(state(&home), had);
+}
+
+#[test]
+fn a_log_that_rsync_has_left_behind_is_not_played_over_its_database() {
+    let home = home();
+    home.sh("cd /srv/app; sqlite3 a.db 'pragma journal_mode=wal' 'create table t as select 1' \\\n\
+        '.shell touch -d 2020-01-01 a.db*; rsync -aR /srv/app /mnt/b' 'insert into t values (2)'\n\
+        rsync -aR /srv/app /mnt/b; rm -r /srv/app");
+    inspect(&home, "/mnt/b", &[]).ok();
+    exec(&home, "b-restore.toml").ok().stderr_has("a.db-wal");
+    assert_eq!(home.sh("sqlite3 /srv/app/a.db 'select count(*) from t'"), "2");
+}

@@ -114,9 +114,16 @@ join_increments() {
   awk -v archives="$(wc -l < "$private/others")" '
     /^block [0-9]+: \*\* Block of NULs/ { ended++; next }
     /^[DNY] / && !ended { has_lists = 1 }
+    /^R / { from[ended + 0, ++renames[ended + 0]] = substr($0, 3) "/" }
+    /^T / { to[ended + 0, renames[ended + 0]] = substr($0, 3) "/" }
     /^N / && !ended { wanted[path substr($0, 3)] }
     !match($0, /^block [^ ]+ +[^ ]+ +[^ ]+ +[^ ]+ +[^ ]+ +[^ ]+ +/) { next }
-    { path = substr($0, RLENGTH + 1) }
+    {
+      path = substr($0, RLENGTH + 1)
+      for (later = ended - 1; later >= 0; later--) for (i = 1; i <= renames[later]; i++)
+        if (index(path, from[later, i]) == 1) path = to[later, i] substr(path, length(from[later, i]) + 1)
+      $0 = substr($0, 1, RLENGTH) path
+    }
     $3 ~ /^[lh]/ { sub(/ (->|link to) .*/, "", path) }
     !ended || path in wanted || !has_lists && !(path in seen) { print; delete wanted[path]; if (!has_lists) seen[path] }
     { plain = "/" path; gsub(/\/(\.?\/)+/, "/", plain) }
@@ -261,7 +268,10 @@ read_snapshot() {
 
 # tar doesn't notice an archive that ends between two members.
 unpack_archive() {
-  if [ -s "$private/others" ]; then set -- --incremental -- "$@"; else set -- -- "$@"; fi
+  # tar only renames folders if it unpacks all of an increment.
+  if [ ! -s "$private/others" ]; then set -- -- "$@"
+  elif [ "$job_mode" = change ]; then set -- --incremental
+  else set -- --incremental -- "$@"; fi
   run_tar --extract --directory "$folder" --same-owner --same-permissions --xattrs --xattrs-include='*' --acls \
     --no-wildcards --no-unquote "$@" | tail -n 1 > "$private/last"
   all_went_well || fail "the archive can't be unpacked"

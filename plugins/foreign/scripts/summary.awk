@@ -25,7 +25,7 @@ function is_telling(path, name) {
   return name ~ /^(.*compose.*\.ya?ml|.*\.env|\.autorestic\.yml|_data|toc\.dat|(opts|config\.v2|hostconfig)\.json|\.HA_VERSION)$/ ||
     path ~ /^\/(etc\/(passwd|hostname|fstab|systemd\/system\/multi-user.target.wants\/.*)|var\/lib\/dpkg\/status)$/ ||
     name ~ /^(PG_VERSION|postmaster\.pid|ibdata1|ibtmp1|mongod\.lock)$/ && path !~ /\/base\/[0-9]+\/PG_VERSION$/ ||
-    name ~ /\.((sql|dump|pgdump|psql)(\.(gz|zst|xz|bz2))?|(db|db3|sqlite|sqlite3)(-wal|-journal)?)$/ ||
+    name ~ /\.((sql|dump|pgdump|psql)(\.(gz|zst|xz|bz2))?|(db|db3|sqlite|sqlite3)(-wal|-journal|\.bak|\.backup|\.gz)?)$/ ||
     path ~ /borgmatic[^\/]*\/([a-z]+_databases(\/|$)|bootstrap\/manifest\.json$|[^\/]*\.ya?ml$)/
 }
 

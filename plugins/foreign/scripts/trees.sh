@@ -43,11 +43,21 @@ pack_tree() {
     --acls --ignore-failed-read --no-recursion --null --no-unquote --files-from - 2>> "$private/unread"
 }
 
+# rsync without --delete keeps the log that SQLite had on an earlier night. It would be played over the newer database.
+set_stale_logs_aside() {
+  find "$folder" -type f \( -name '*-wal' -o -name '*-journal' \) -size +0 -printf '%Ts %p\n' | while read -r time log; do
+    [ -f "${log%-*}" ] && [ "$(stat -c %Y "${log%-*}")" -gt $((time + 3600)) ] && look_is_sqlite "${log%-*}" || continue
+    : > "$log"
+    echo "warning: ${log#"$folder"} is much older than its database, so it stays in the backup"
+  done
+}
+
 # copy_tree PATH...: copies them below `$folder`, and names what can't be read.
 copy_tree() {
   pack_tree "$@" | tar --extract --directory "$folder" --numeric-owner --same-owner --same-permissions --xattrs \
     --xattrs-include='*' --acls --warning=no-timestamp
   all_went_well || fail "$archive can't be copied: $(tail -n 2 "$private/unread")"
+  set_stale_logs_aside
   sed -n "1,200s/^\([^ ]*: \)\{0,1\}/warning: missing or incomplete, since it can't be read: /p" "$private/unread"
   [ "$job_mode" = change ] && [ "$(wc -l < "$private/unread")" -gt 200 ] || return 0
   make_private_folder "$notes"

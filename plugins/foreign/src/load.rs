@@ -24,12 +24,15 @@ pub(crate) struct Wanted {
     /// True if `service` is the name of a container without Compose files.
     #[input(default = false)]
     is_container: bool,
+    /// Takes no dump with another date or version in its path.
+    #[input(default = false)]
+    exact: bool,
     #[input(flatten)]
     sources: Sources,
 }
 
 pub(crate) fn converge(wanted: Wanted) -> Result<()> {
-    let Wanted { project, service, data, is_container, mut sources } = wanted;
+    let Wanted { project, service, data, is_container, exact, mut sources } = wanted;
     let dumps = &sources.dumps.clone();
     let machine = Machine::target("host")?;
     let data = check_place("data", &data)?;
@@ -62,7 +65,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<()> {
     let container =
         names.lines().next().context(format!("the service {service} of {project} isn't running"))?.to_owned();
     let copies: Vec<_> =
-        dumps.iter().map(|(name, pattern)| Ok((name, find_copies(&shell, pattern)?))).collect::<Result<_>>()?;
+        dumps.iter().map(|(name, pattern)| Ok((name, find_copies(&shell, pattern, exact)?))).collect::<Result<_>>()?;
     if sources.engine.is_empty() {
         let kinds =
             shell.look(Job::of("look_dump_kinds", copies.iter().flat_map(|it| it.1.iter().take(3)).map(|it| &it.1)))?;

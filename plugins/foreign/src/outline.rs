@@ -246,7 +246,14 @@ impl Outline<'_> {
         snapshots.for_each(|it| by_days.entry(self.catalog.patience(it)).or_default().push(literal(it.job())));
         for (days, names) in &by_days {
             let with = [
-                ("series", if by_days.len() > 1 { json!(names) } else { self.series_input() }),
+                (
+                    "series",
+                    if by_days.len() > 1 || !self.access.earlier.is_empty() {
+                        json!(names)
+                    } else {
+                        self.series_input()
+                    },
+                ),
                 ("max_age", json!(format!("{days}d"))),
             ];
             steps.add("fresh", "foreign/look", &[("on_failure", json!("continue"))], &with);

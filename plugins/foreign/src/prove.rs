@@ -152,7 +152,10 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
         if !sources.is_empty() {
             expected += files;
             calls = calls.then("fetch_into").arg(&root).arg(room.to_string()).args(&sources);
-            calls = calls.then("look_file_count").arg(&root).and(checks);
+            calls = calls
+                .then("look_file_count")
+                .args(sources.iter().map(|it| append(&root, it.trim_end_matches('/'))))
+                .and(checks);
         }
     }
     let is_before_failure = !wanted.access.snapshot.is_empty()
@@ -211,6 +214,9 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
 fn misfit(backup: &Backup<'_>, wanted: &Wanted, all: &[Series<'_>], chosen: &[&Snapshot]) -> Result<Option<String>> {
     if let Some(newer) = backup.passed_over(&wanted.name, &wanted.recovery_snapshot)? {
         return Ok(Some(format!("it {newer}")));
+    }
+    if wanted.recovery.iter().flat_map(|it| it.paths.iter().chain(it.into.keys())).any(|it| it.contains("#earlier:")) {
+        return Ok(Some("it takes some data from an earlier night, since the newest lacked them".to_owned()));
     }
     let sums = mount_sums(backup, all, &Vec::from_iter(wanted.definitions.keys().cloned()))?;
     if let Some((file, _)) = wanted.definitions.iter().find(|(file, sum)| sums.get(*file) != Some(sum)) {

@@ -28,7 +28,7 @@ pub(crate) enum Existing {
     Refuse,
     /// Like `keep`, but the step fails before it changes anything if a `mounted` folder has other data.
     Ask,
-    /// Like `keep`, but the data in `mounted` folders are moved aside.
+    /// Like `keep`, but the folders that hold `mounted` ones are moved aside.
     Replace,
 }
 
@@ -162,12 +162,15 @@ impl<'a> Restore<'a> {
                     (Vec::from_iter(self.wanted.expected.mounted_in(series)), series.tree.nearest(&item.source));
                 let holds_more = mounted.iter().any(|it| is_in(it, &item.source))
                     || self.wanted.selection.empty.iter().any(|it| is_in(it, &item.place));
-                let is_whole = mounted.contains(&item.source)
+                let replaces = self.wanted.existing == Some(Existing::Replace);
+                let is_whole = replaces
+                    || mounted.contains(&item.source)
                     || entry.is_partial
                     || is_volume(&item.place)
                     || self.wanted.selection.empty.contains(&item.place);
-                spot.is_mounted =
-                    holds_more && is_whole && (entry.is_folder || self.wanted.existing == Some(Existing::Replace));
+                spot.is_mounted = holds_more
+                    && is_whole
+                    && (entry.is_folder || replaces || crate::databases::is_named_like_a_dump(&item.source));
                 let may_merge = !matches!(self.wanted.existing, None | Some(Existing::Refuse));
                 if spot.state == State::Data && may_merge && holds_more && !is_whole {
                     let inner = |it: &str| Item {

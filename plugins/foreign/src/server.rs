@@ -57,7 +57,7 @@ pub(crate) fn example(pattern: &str) -> String {
 /// The files of one dump with their times, the newest first.
 pub(crate) type Copies = Vec<(i64, String)>;
 
-pub(crate) fn find_copies(shell: &Shell<'_>, pattern: &str) -> Result<Copies> {
+pub(crate) fn find_copies(shell: &Shell<'_>, pattern: &str, is_exact: bool) -> Result<Copies> {
     let (path, (_, name)) = (example(pattern), pattern.rsplit_once('/').unwrap_or_default());
     let mut folder = parent(&path);
     // Dumps may have a folder for each night or period.
@@ -76,9 +76,12 @@ pub(crate) fn find_copies(shell: &Shell<'_>, pattern: &str) -> Result<Copies> {
         _ => None,
     }));
     // After a date, `*` would also match the name of another database.
-    let is_dated = path != pattern && files.iter().any(|it| dates::family(it.0) == family);
+    let is_dated = !is_exact && path != pattern && files.iter().any(|it| dates::family(it.0) == family);
     let own = Vec::from_iter(
-        files.iter().filter(|it| dates::family(it.0) == family || it.2 && !is_dated).map(|it| (it.0, it.1)),
+        files
+            .iter()
+            .filter(|it| dates::family(it.0) == family && !is_exact || it.2 && !is_dated)
+            .map(|it| (it.0, it.1)),
     );
     let mut copies = Vec::from_iter(dates::times(&own).into_iter().zip(own.iter().map(|it| append(real, it.0))));
     copies.sort_by(|a, b| b.cmp(a));
@@ -215,9 +218,12 @@ impl Revival<'_> {
                     dumps.databases.keys().any(|it| files.rows(it) <= dumps.rows(it) / 2 && dumps.rows(it) > 0);
                 if lack.is_empty() || !may_return || are_files_poor {
                     let more = if lack.is_empty() { String::new() } else { format!(" Only those have {lack}.") };
+                    let made = time::format(
+                        self.copies.iter().filter_map(|it| it.1.first()).map(|it| it.0).min().unwrap_or_default(),
+                    );
                     if !self.is_test || !lack.is_empty() {
                         warn!(
-                            "it has the rows of its dumps. Its restored files, which may have later changes, are in {aside}.{more}"
+                            "it has the rows of its dumps of {made}. Its restored files, which may have later changes, are in {aside}.{more}"
                         );
                     }
                     return Ok(tables(&dumps));

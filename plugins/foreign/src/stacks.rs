@@ -94,6 +94,7 @@ pub(crate) struct Stack {
     pub(crate) folder: String,
     pub(crate) services: Vec<Service>,
     pub(crate) unset: BTreeSet<String>,
+    pub(crate) defaulted: BTreeSet<String>,
     pub(crate) has_env: bool,
     pub(crate) is_env_encrypted: bool,
     /// True if it has `include` or `extends`, whose files aren't read.

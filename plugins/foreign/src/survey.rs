@@ -60,6 +60,8 @@ pub(crate) struct Survey<'a> {
     /// The mounts that start empty, and those that the host has by itself.
     pub(crate) empty: BTreeSet<String>,
     pub(crate) present: BTreeSet<String>,
+    /// True if the user has chosen the night.
+    pub(crate) is_fixed: bool,
     /// The projects whose variables may be empty.
     pub(crate) without_values: BTreeSet<String>,
     /// The data folders of the servers that lack a database.
@@ -226,6 +228,12 @@ impl<'a> Survey<'a> {
                 _ => {}
             }
         }
+        all.extend(
+            self.dumps
+                .iter()
+                .filter(|it| or_would && !it.is_usable())
+                .map(|it| self.series[it.series].said(&it.source)),
+        );
         // A folder whose place is open may have been the missing one.
         for series in self.series.iter().filter(|_| or_would) {
             for place in self.lacking().iter().filter(|it| !self.is_replaced(it)) {
@@ -238,7 +246,7 @@ impl<'a> Survey<'a> {
             }
         }
         for (dump, _) in self.loads.iter().flat_map(|it| it.dumps.values()).filter(|it| it.0.server.is_none()) {
-            all.insert(self.series[dump.series].said(&dump.source));
+            all.insert(self.series[dump.series].said(dump.source.trim_end_matches("/toc.dat")));
         }
         all.into_iter().collect()
     }

@@ -7,6 +7,8 @@ pub(crate) struct Variables {
     pub(crate) values: BTreeMap<String, String>,
     /// The names that were used, and have neither a value nor a default.
     pub(crate) unset: BTreeSet<String>,
+    /// Those that have got their default.
+    pub(crate) defaulted: BTreeSet<String>,
 }
 
 impl Variables {
@@ -48,6 +50,8 @@ impl Variables {
     fn evaluate(&mut self, expression: &str) -> String {
         let (name, rest) = expression.split_at(name_length(expression));
         let value = self.values.get(name).filter(|value| !rest.starts_with(':') || !value.is_empty()).cloned();
+        self.defaulted
+            .extend((value.is_none() && rest.trim_start_matches(':').starts_with('-')).then(|| name.to_owned()));
         match (rest.trim_start_matches(':').split_at_checked(1), value) {
             (Some(("-", other)), None) | (Some(("+", other)), Some(_)) if other.len() < 1000 => self.fill(other),
             (Some(("+", _)), None) => String::new(),

@@ -94,14 +94,16 @@ impl<'n> Nights<'n> {
                 self.accept.clone_from(&survey.series[0].snapshot.id);
                 self.seen.push(id);
             }
-            let mut losses = expected.losses(backup, self.name, series, &|_| true)?;
-            for loss in self.lost_dumps(backup, survey, index)? {
-                losses.retain(|it| family(&it.path) != family(&loss.path));
-                losses.extend((!losses.iter().any(|it| it.rings && is_in(&loss.path, &it.path))).then_some(loss));
+            let id_of = |path: &str| {
+                format!("night@{}", if snapshot.series.contains('+') { path.to_owned() } else { series.said(path) })
+            };
+            // Dumps come first, so that the folder around one doesn't go back with it.
+            let mut losses = self.lost_dumps(backup, survey, index)?;
+            if losses.iter().all(|it| self.seen.contains(&id_of(&it.path))) {
+                losses = expected.losses(backup, self.name, series, &|_| true)?;
             }
             for Loss { path, text, good, rings } in losses.into_iter().filter(|it| !it.good.is_empty()) {
-                let id =
-                    format!("night@{}", if snapshot.series.contains('+') { path.clone() } else { series.said(&path) });
+                let id = id_of(&path);
                 if self.seen.contains(&id) || snapshot.without.iter().any(|it| is_in(&path, it)) {
                     continue;
                 }
@@ -128,6 +130,10 @@ impl<'n> Nights<'n> {
                     String::new(),
                 );
                 if series.tree.get(&series.tonight(&path)).map_or(0, |it| it.files) < series.tree.nearest("/").files {
+                    access.earlier.retain(|_, paths| {
+                        paths.retain(|it| !is_in(it, &path) || !snapshot.without.contains(it));
+                        !paths.is_empty()
+                    });
                     access.earlier.entry(good).or_default().push(path);
                 } else {
                     let later = backup

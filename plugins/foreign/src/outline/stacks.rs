@@ -76,13 +76,24 @@ fn any_failed(ids: &[String]) -> Value {
     json!(Vec::from_iter(ids.iter().map(|it| format!("steps.{it}.outcome in ['failed', 'skipped']"))).join(" or "))
 }
 
-fn sources(load: &Load) -> [(&'static str, Value); 6] {
+fn sources(load: &Load, is_exact: bool) -> [(&'static str, Value); 6] {
     [
         ("service", json!(load.service)),
         ("engine", json!(if load.engine == Engine::Postgres { "postgres" } else { "mysql" })),
         ("data", json!(load.data)),
         ("files", json!(load.files)),
-        ("dumps", load.dumps.iter().map(|(name, (_, place))| (name.clone(), Dump::pattern(place))).collect()),
+        (
+            "dumps",
+            load.dumps
+                .iter()
+                .map(|(name, (_, place))| {
+                    (
+                        name.clone(),
+                        if is_exact { runbook_backup_core::paths::literal(place) } else { Dump::pattern(place) },
+                    )
+                })
+                .collect(),
+        ),
         ("logins", json!(load.logins)),
     ]
 }
@@ -142,8 +153,16 @@ fn add_stack(steps: &mut Steps, survey: &Survey<'_>, at: usize, mut earlier: Vec
         add("_servers", action, &[&start[..], &more].concat());
     }
     for load in loads {
-        let own = [("project", json!(stack.project)), ("is_container", json!(stack.record.as_ref().map(|_| true)))];
-        add(&format!("_{}_data", plain(&load.service, "_")), "foreign/load", &[&own[..], &sources(load)].concat());
+        let own = [
+            ("project", json!(stack.project)),
+            ("exact", json!(survey.is_fixed.then_some(true))),
+            ("is_container", json!(stack.record.as_ref().map(|_| true))),
+        ];
+        add(
+            &format!("_{}_data", plain(&load.service, "_")),
+            "foreign/load",
+            &[&own[..], &sources(load, survey.is_fixed)].concat(),
+        );
     }
     let differs = stack.services.iter().any(|it| it.is_started() == it.has_profile);
     add("", action, &[start, vec![only(stack.started().filter(|_| differs).map(|it| &it.name).collect())]].concat());
@@ -193,7 +212,10 @@ pub(super) fn trials(survey: &Survey<'_>) -> Value {
         // Without Compose files, a test doesn't know the password of MySQL's root.
         let can_log_in = stack.record.is_none() || load.engine == Engine::Postgres || load.files.is_none();
         can_log_in.then(|| {
-            (format!("{}-{}", stack.project, service.name), Value::from_iter(sources(load).into_iter().chain(own)))
+            (
+                format!("{}-{}", stack.project, service.name),
+                Value::from_iter(sources(load, false).into_iter().chain(own)),
+            )
         })
     };
     data(survey.loads.iter().filter_map(trial).collect())

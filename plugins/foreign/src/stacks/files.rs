@@ -26,7 +26,7 @@ pub(crate) struct StackFiles {
     /// The folder in which they were found.
     pub(crate) found_in: String,
     pub(crate) paths: Vec<String>,
-    pub(super) env_files: Vec<String>,
+    pub(crate) env_files: Vec<String>,
     pub(crate) is_default: bool,
     /// All texts of the snapshot, by their paths.
     pub(crate) texts: Rc<BTreeMap<String, String>>,

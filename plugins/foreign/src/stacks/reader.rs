@@ -70,6 +70,7 @@ impl StackFiles {
             has_env: !env.is_empty(),
             is_env_encrypted: env.contains("ENC[AES256_GCM,"),
             unset: variables.unset,
+            defaulted: variables.defaulted,
             files: from_folder(&self.paths),
             env_files: from_folder(&self.env_files),
             is_default: self.is_default,

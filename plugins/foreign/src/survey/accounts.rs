@@ -231,7 +231,7 @@ impl Survey<'_> {
             }
         }
         for path in &contents.unread {
-            self.lack(path, "it can't be read, so a stack or a container may be missing", "");
+            self.lack(path, "it can't be read, so a stack may be missing, or may mount other data", "");
         }
         self.account_for_services(contents.folder.as_deref());
     }

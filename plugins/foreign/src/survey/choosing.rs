@@ -25,6 +25,8 @@ struct Candidate {
     ran: Option<bool>,
     /// The last change in its folder.
     changed: String,
+    /// The last change of its Compose file, and the name of that.
+    written: (String, String),
     is_set_aside: bool,
 }
 
@@ -153,10 +155,34 @@ impl Survey<'_> {
             }
         };
         let ran = (!records.is_empty()).then(|| records.iter().any(|it| it.ran));
-        if ran == Some(true) && (!stack.unset.is_empty() || stack.is_env_encrypted) {
+        let mut differing = stack.unset.clone();
+        for (record, service) in records
+            .iter()
+            .filter_map(|it| Some((&it.service, stack.services.iter().find(|own| own.name == it.label("service"))?)))
+        {
+            differing.extend(
+                service
+                    .environment
+                    .iter()
+                    .filter(|(name, it)| record.environment.get(*name) != Some(it))
+                    .map(|it| it.0.clone()),
+            );
+            differing.extend(
+                (!service.is_built && service.image != record.image).then(|| format!("the image {}", record.image)),
+            );
+        }
+        let lacks_values =
+            !stack.unset.is_empty() || !stack.defaulted.is_empty() && !differing.is_empty() || stack.is_env_encrypted;
+        if ran.is_some() && !differing.is_empty() && !(lacks_values && ran == Some(true)) {
+            self.lack(
+                format!("stack {label}"),
+                format!("its files differ from its old containers in {}", list(&differing)),
+                "",
+            );
+        } else if ran == Some(true) && lacks_values {
             let found = format!(
                 "its files lack values, such as of {}, so its containers are made from Docker's records",
-                list(&stack.unset)
+                list(&differing)
             );
             self.lack(format!("stack {label}"), found, "write them into .env before you run Compose there");
             return None;
@@ -186,7 +212,17 @@ impl Survey<'_> {
             .trim_start_matches("/mnt/source");
         let is_set_aside = index.is_some()
             && saved_as.to_lowercase().split(|c: char| !c.is_alphabetic()).any(|it| is_among(SET_ASIDE, it));
-        Some(Candidate { changed: changes.max().cloned().unwrap_or_default(), stack, label, ran, is_set_aside })
+        let file = files.paths.last()?;
+        let written =
+            (index.map(|it| self.series[it].tree.nearest(file).time).unwrap_or_default(), file_name(file).to_owned());
+        Some(Candidate {
+            written,
+            changed: changes.max().cloned().unwrap_or_default(),
+            stack,
+            label,
+            ran,
+            is_set_aside,
+        })
     }
 
     /// Reads a stack with the home and the project name under which the backup has most of its data.
@@ -251,7 +287,7 @@ impl Survey<'_> {
     }
 
     /// Returns the place at which the restored links lead a path.
-    fn follow_links(&self, place: &str) -> String {
+    pub(super) fn follow_links(&self, place: &str) -> String {
         let step = |place: &String| {
             let mut ways = place.match_indices('/').map(|it| &place[..it.0]).chain([place.as_str()]);
             ways.find_map(|way| {
@@ -283,9 +319,15 @@ impl Survey<'_> {
         let text = format!("The stack in {} may not have been in use: {}", first.label, doubt.unwrap_or("you decide"));
         let answer = match doubt {
             _ if copies.len() > 1 && !is_sure => {
-                let all = copies
-                    .iter()
-                    .map(|it| choice(&it.label, format!("start this one, last changed on {:.10}", it.changed)));
+                let all = copies.iter().map(|it| {
+                    choice(
+                        &it.label,
+                        format!(
+                            "{} of {:.10}, in a folder last changed on {:.10}",
+                            it.written.1, it.written.0, it.changed
+                        ),
+                    )
+                });
                 let text =
                     format!("There are {} copies or variants of the stack {}", copies.len(), first.stack.project);
                 self.questions.ask(format!("start@{}", first.stack.project), text, all.chain([skip]).collect())

@@ -11,7 +11,7 @@ use crate::backup::Backup;
 use crate::catalog::Snapshot;
 use crate::databases::{self, Configured, Dump, Engine, is_named_like_a_dump};
 use crate::layout::Series;
-use crate::paths::{file_name, is_in};
+use crate::paths::{file_name, is_in, join, parent};
 use crate::records::{self, Record};
 use crate::shell::Job;
 use crate::stacks::{StackFiles, is_stack_file};
@@ -112,9 +112,24 @@ impl<'a> Contents<'a> {
         files.retain(|(_, it)| {
             it.bytes <= 1 << 18 && room.checked_sub(it.bytes + 2000).map(|left| room = left).is_some()
         });
-        let job = Job::of("look_texts", files.iter().map(|it| it.0));
-        let texts = if files.is_empty() { BTreeMap::new() } else { backup.texts(Some(snapshot), job)? };
-        self.unread.extend(vital.into_iter().filter(|it| !texts.contains_key(*it)).map(str::to_owned));
+        let links = tree.all_in("/").filter(|it| is_vital(it.0) && !is_among(FOREIGN, it.0));
+        let links = Vec::from_iter(links.filter_map(|(path, it)| Some((path, join(parent(path), it.link.as_ref()?)))));
+        let targets = links
+            .iter()
+            .map(|it| it.1.as_str())
+            .filter(|it| tree.get(it).is_some_and(|it| it.is_file && it.bytes <= 1 << 18));
+        let job = Job::of("look_texts", BTreeSet::from_iter(files.iter().map(|it| it.0).chain(targets)));
+        let mut texts = if files.is_empty() { BTreeMap::new() } else { backup.texts(Some(snapshot), job)? };
+        for (path, target) in &links {
+            texts.extend(texts.get(target).map(|text| ((*path).to_owned(), text.clone())));
+        }
+        self.unread.extend(
+            vital
+                .into_iter()
+                .chain(links.iter().map(|it| it.0))
+                .filter(|it| !texts.contains_key(*it))
+                .map(str::to_owned),
+        );
 
         self.fstab.extend(texts.get("/etc/fstab").cloned());
         self.host_name.extend(texts.get("/etc/hostname").cloned());
@@ -145,6 +160,14 @@ impl<'a> Contents<'a> {
             Rc::new(BTreeMap::from_iter(texts.into_iter().chain(backup.texts(series.map(|it| it.snapshot), job)?)));
         for (at, mut files) in found.into_iter().enumerate() {
             (files.resolved, files.texts) = (texts.get(&at.to_string()).cloned(), texts.clone());
+            // Compose has got no links.
+            let is_link = |path: &String| series.and_then(|it| it.tree.get(path)).is_some_and(|it| it.link.is_some());
+            if files.needed().iter().any(is_link) {
+                files.resolved = None;
+                files
+                    .env_files
+                    .extend(Some(join(&files.found_in, ".env")).filter(|it| is_link(it) && files.env_files.is_empty()));
+            }
             self.stacks.push((index, files));
         }
         Ok(())

@@ -8,11 +8,12 @@ use runbook_sdk::prelude::*;
 use super::Survey;
 use crate::databases::Engine;
 use crate::dates::DAY;
-use crate::paths::{file_name, is_in, is_volume, said};
+use crate::paths::{file_name, is_in, is_volume, join, place_at, said, usual_path};
 use crate::questions::choice;
 use crate::stacks::Stack;
 use crate::words::list;
 use runbook_backup_core::machine::is_among;
+use runbook_backup_core::measure::is_dated;
 
 /// Something that a backup lacks.
 #[derive(Debug, Clone, PartialEq, Eq, Output)]
@@ -31,6 +32,7 @@ impl Survey<'_> {
     }
 
     pub(super) fn find_lacks(&mut self) {
+        self.find_sqlite_copies();
         for stack in self.stacks.clone() {
             self.find_lacks_of(&stack);
         }
@@ -132,10 +134,42 @@ impl Survey<'_> {
         }
     }
 
+    /// Names the copies of SQLite databases whose originals aren't in the backup.
+    fn find_sqlite_copies(&mut self) {
+        let places = self.series.iter().enumerate().flat_map(|(index, series)| {
+            let paths = series
+                .tree
+                .named(|it| is_among("*.db *.db.* *.db3 *.sqlite *.sqlite3 *.sqlite*.*", it) && !it.contains(".env"));
+            Vec::from_iter(paths.filter_map(|it| self.layout.place_of(index, it)))
+        });
+        let is_copy = |it: &String| is_dated(file_name(it)) || is_among("*.bak* *backup* *.gz dump* *.copy", it);
+        let (copies, live): (Vec<_>, Vec<_>) = places.partition(is_copy);
+        let has_original = |copy: &String| {
+            live.iter().any(|it| match self.mounts().find(|mount| is_in(copy, &mount.2.place)) {
+                Some((stack, ..)) => stack.mounts().any(|mount| is_in(it, &mount.place)),
+                None => {
+                    crate::words::mentions(file_name(copy), &crate::dates::stem(file_name(it)))
+                        && !file_name(it).starts_with("db.")
+                }
+            })
+        };
+        let orphans = list(copies.iter().rev().filter(|it| !has_original(it)));
+        if !orphans.is_empty() && !self.stacks.is_empty() {
+            let text = format!("These look like copies of SQLite databases, and no stack has the originals: {orphans}");
+            let way = "leave them so; --into COPY=FILE would put one where its application expects it";
+            self.questions.ask("sqlite@copies".to_owned(), &text, vec![choice("leave", way)]);
+            self.lack("SQLite", text, "");
+        }
+    }
+
     fn find_lacks_of(&mut self, stack: &Stack) {
         let what = format!("stack {}", stack.project);
-        let files =
-            list(stack.started().flat_map(|it| &it.env_files).filter(|it| !stack.is_on_host && !self.may_have(it)));
+        let named = stack.env_files.iter().map(|it| place_at(&join(&usual_path(&stack.folder), it)));
+        let named = named.chain(stack.started().flat_map(|it| it.env_files.clone())).map(|it| self.follow_links(&it));
+        let files = list(BTreeSet::from_iter(named.filter(|it| !stack.is_on_host && !self.may_have(it))));
+        if !stack.has_env && !stack.defaulted.is_empty() {
+            self.lack(&what, format!("there is no .env, so these have their defaults: {}", list(&stack.defaulted)), "");
+        }
         if !files.is_empty() {
             self.lack(&what, format!("the backup lacks {files}"), "write that again before the stack starts");
         }

@@ -162,3 +162,16 @@ fn the_dumps_of_one_database_are_a_family() {
         assert_eq!(crate::dates::family(one) == crate::dates::family(other), is_same, "{one}");
     }
 }
+
+#[test]
+fn a_copy_of_sqlite_without_its_original_is_asked_about() {
+    let (snapshot, compose) = (made(27), "services: {app: {image: app, volumes: [./d:/data]}}");
+    for (other, questions) in [("/srv/a/d/x", 1), ("/srv/a/d/db.sqlite3", 0)] {
+        let survey = survey(
+            &snapshot,
+            &["/srv/a/", "/srv/a/d/", "/srv/a/d/db_20261227.sqlite3", other],
+            &[("/srv/a/compose.yaml", compose)],
+        );
+        assert_eq!(survey.questions.open.len(), questions);
+    }
+}
