@@ -449,7 +449,7 @@ fn a_night_that_rsync_has_not_finished_is_asked_about() {
 #[test]
 fn a_folder_that_was_renamed_between_increments_has_its_files() {
     let home = home();
-    home.sh("night() { sleep 1; tar -g /root/state --exclude=repo -cf /mnt/b/srv-2020-01-0$1.tar /srv; }; cd /srv\n\
+    home.sh("night() { sleep 1; tar -g /root/state -cf /mnt/b/srv-2020-01-0$1.tar /srv; }; cd /srv; rm -r repo\n\
         night 1; mv app/sub app/b; night 2; mv app/b app/c; night 3");
     let had = state(&home);
     home.sh("rm -r /srv/app /srv/wiki");

@@ -171,7 +171,11 @@ fn an_earlier_night_replaces_the_rows_too_and_the_test_restore_notices_what_a_re
     let (inspect, test) = (["inspect", "/mnt/backup", "--to", "nas"], ["exec", "--abandon", "old-prove.toml"]);
     run(&house, &inspect).ok();
     run(&house, &test).ok();
-    night("sed -i 's|data:/data|&, /opt:/more|' /srv/notes/compose.yaml", "today");
+    nas.sudo(&format!("docker run -d --name other -v /data {LAB_REGISTRY}/busy:1"));
+    run(&house, &test).code(1).stderr_has("wouldn't come back: other");
+    night("docker rm -fv other; mv /srv/shop/.env /root", "today");
+    run(&house, &test).code(1).stderr_has("/srv/shop/.env");
+    night("mv /root/.env /srv/shop; sed -i 's|data:/data|&, /opt:/more|' /srv/notes/compose.yaml", "today");
     run(&house, &test).code(1).stderr_has("has other mounts");
 
     crate::house::wipe(&nas);

@@ -56,6 +56,12 @@ look_mount_sums() {
   for path; do sed 's/#.*//' "$copies$path" | grep -aoE '[^][ ,"]+:/[^/][^][ ,"]*|source:.*|include:|env_file:' | sort | cksum; done
 }
 
+# Prints the project, or else the name, of each running container that mounts something.
+look_running_stacks() {
+  [ -S /run/docker.sock ] || return 0
+  docker ps --format '{{if .Mounts}}{{or (.Label "com.docker.compose.project") .Names}}{{end}}'
+}
+
 # look_local_images IMAGE...: prints those that this host has, but not from a registry.
 look_local_images() {
   for image; do

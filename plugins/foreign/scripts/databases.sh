@@ -115,6 +115,11 @@ new_postgres_database() {
   postgres_run template1 createdb --maintenance-db=template1 -T template0 -- "$1" < /dev/null
 }
 
+# `docker exec -t` puts a carriage return before each line break, also inside of values.
+print_plain_dump() {
+  if head -n 1 "$private/top" | grep -q "$(printf '\r')"; then print_dump "$dump" | sed 's/\r$//'; else print_dump "$dump"; fi
+}
+
 print_sql() {
   case $kind:$dump in
     custom:*/toc.dat)
@@ -122,7 +127,7 @@ print_sql() {
       tar -C "${dump%/*}" -cf - . | server_exec -i "$container" sh -ec 'copy=$(mktemp -d)
         trap "rm -rf $copy" EXIT; tar -C "$copy" -xf -; pg_restore -f - "$copy"' ;;
     custom:*) print_dump "$dump" | postgres_run template1 pg_restore -f - ;;
-    *) print_dump "$dump" ;;
+    *) print_plain_dump ;;
   esac
 }
 
@@ -154,7 +159,7 @@ load_postgres_cluster() {
     case $name in template1 | postgres) ;; *) postgres_run template1 dropdb --if-exists --maintenance-db=template1 -- "$name" < /dev/null ;; esac
   done 3< "$private/databases"
   ! grep -q 'cluster dump' "$private/top" || new_postgres_database postgres
-  print_dump "$dump" | postgres_keep_search_path | postgres_run postgres psql -Xq > /dev/null 2> "$private/said" ||
+  print_plain_dump | postgres_keep_search_path | postgres_run postgres psql -Xq > /dev/null 2> "$private/said" ||
     echo 'ERROR: psql failed' >> "$private/said"
   grep -aE 'ERROR|FATAL|error:' "$private/said" | grep -avE '(role|database) "[^"]*" (already exists|does not exist)' |
     grep -av -e 'current user cannot be dropped' -e 'required by the database system' | head -n 3 > "$private/errors"
@@ -163,7 +168,7 @@ load_postgres_cluster() {
 
 # Leaves out the lines that other servers, or other users than root, can't run. Users come in force at the end.
 print_mysql_dump() {
-  print_dump "$dump" | sed -E -e '1{/enable the sandbox mode/d;}' -e '/^SET @@(GLOBAL.GTID_PURGED.*;|SESSION.SQL_LOG_BIN)/d' \
+  print_plain_dump | sed -E -e '1{/enable the sandbox mode/d;}' -e '/^SET @@(GLOBAL.GTID_PURGED.*;|SESSION.SQL_LOG_BIN)/d' \
     -e "/^USE .mysql.;/w $private/has-users"
   [ -s "$private/has-users" ] || return 0
   echo 'flush privileges;'

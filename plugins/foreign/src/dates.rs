@@ -15,6 +15,17 @@ pub(crate) fn find(name: &str) -> Option<(Range<usize>, i64)> {
         if digits == 10 && matches!(bytes[start], b'1' | b'2') && !bytes[start..].starts_with(b"20") {
             return Some((start..start + 10, name.get(start..start + 10)?.parse().ok()?));
         }
+        // In 28-12-2026_03-01, the year ends a date, and a time follows.
+        if let Some(&[a, b, first, c, d, second, .., next]) =
+            start.checked_sub(6).and_then(|from| bytes.get(from..start + 5))
+            && [a, b, c, d].iter().all(u8::is_ascii_digit)
+            && digits == 4
+            && first == second
+            && second != next
+            && first != b'_'
+        {
+            return None;
+        }
         let (mut end, mut numbers) = (start, Vec::new());
         for (index, (width, range)) in
             [(4, 2000..2100), (2, 1..13), (2, 1..32), (2, 0..24), (2, 0..60), (2, 0..61)].into_iter().enumerate()

@@ -42,7 +42,7 @@ pub(crate) struct Expected {
     /// Paths of the backup whose contents come and go, such as a queue.
     #[input(default)]
     volatile: Vec<String>,
-    /// Paths of the backup that stacks mount. Each is compared by itself, and has to have data.
+    /// Paths of the backup that stacks mount or read. Each is compared by itself, and has to have data.
     #[input(default)]
     pub(crate) mounted: Vec<String>,
 }
@@ -111,7 +111,7 @@ impl Expected {
         others.iter().for_each(|it| warn!("{}", it.text));
         let is_hollow = |path: &String| !series.tree.has_data(path) && !alarms.iter().any(|it| is_in(path, &it.path));
         let hollow = self.mounted_in(series).filter(|it| !is_accepted && is_wanted(it) && !self.comes_and_goes(it, it));
-        let hollow = hollow.filter(is_hollow).map(|it| format!("{it} has no data, and a stack mounts it"));
+        let hollow = hollow.filter(is_hollow).map(|it| format!("{it} is missing or has no data, and a stack needs it"));
         Ok(alarms.iter().map(|it| it.text.clone()).chain(hollow).collect())
     }
 

@@ -1,8 +1,9 @@
 //! The `foreign` plugin: reads the backups that other tools have made, and never writes to them.
 //!
-//! `backup` opens a repository or a folder of archives, and `catalog` sorts its snapshots into series. `tree` is the
+//! `backup` opens a repository or a folder, and `catalog` sorts its snapshots into series. `tree` is the
 //! summary of a snapshot's files. From those, `survey` finds the Compose stacks and databases, `layout` the place of
-//! each part, and `outline` writes the runbooks.
+//! each part, and `outline` writes the runbooks. What is left over on either side becomes one of the `questions`.
+//! `server` chooses between a database's files and its dumps, in a recovery and in its test.
 
 mod backup;
 mod catalog;

@@ -268,6 +268,7 @@ impl Outline<'_> {
         let with = [
             ("unanswered", data(json!(self.open_questions()))),
             ("definitions", json!(definitions)),
+            ("stacks", data(json!(self.survey.known))),
             ("images", data(json!(images))),
             ("servers", stacks::trials(self.survey)),
             ("recovery", recovery.collect()),

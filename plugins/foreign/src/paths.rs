@@ -61,18 +61,6 @@ pub(crate) fn is_of_each_host(path: &str) -> bool {
         || parent(path) == "/etc" && files.contains(&file_name(path))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_folder_holds_what_is_below_it_and_not_its_namesakes() {
-        assert_eq!([below("/a/b", "/a"), below("/a", "/"), below("/", "/")], [Some("/b"), Some("/a"), Some("")]);
-        assert_eq!([below("/ab", "/a"), below("db", "/"), below("db/x", "db")], [None, None, Some("/x")]);
-        assert_eq!([join("/srv/app", "../x/./y/"), join("/srv", "/../etc")], ["/srv/x/y", "/etc"]);
-    }
-}
-
 /// True if a folder is the root of a host, or a part of that. `has` looks for a relative path in it.
 pub(crate) fn is_root(has: impl Fn(&str) -> bool) -> bool {
     let is_stack = crate::stacks::FILES.into_iter().any(&has);
@@ -99,5 +87,17 @@ pub(crate) fn relative(path: &str, folder: &str) -> String {
         Some(rest) => format!(".{rest}"),
         None if folder == "/" => path.to_owned(),
         None => format!("../{}", relative(path, parent(folder))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_folder_holds_what_is_below_it_and_not_its_namesakes() {
+        assert_eq!([below("/a/b", "/a"), below("/a", "/"), below("/", "/")], [Some("/b"), Some("/a"), Some("")]);
+        assert_eq!([below("/ab", "/a"), below("db", "/"), below("db/x", "db")], [None, None, Some("/x")]);
+        assert_eq!([join("/srv/app", "../x/./y/"), join("/srv", "/../etc")], ["/srv/x/y", "/etc"]);
     }
 }

@@ -42,6 +42,9 @@ pub(crate) struct Wanted {
     /// A checksum of the mounts in each Compose file, as the inspection has found them. The test fails once they differ.
     #[input(default)]
     definitions: BTreeMap<String, String>,
+    /// The projects and containers that the inspection has accounted for. On a host that runs one of them, the test fails for others.
+    #[input(default)]
+    stacks: Vec<String>,
     /// The images that the recovery pulls. The test fails for one that this host has, and no registry.
     #[input(default)]
     images: Vec<String>,
@@ -189,6 +192,13 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
             );
         }
         ensure!(wanted.unanswered.is_empty(), "{}", crate::outline::unanswered(&wanted.unanswered));
+        if !wanted.stacks.is_empty() {
+            let new = list(unsaved(&running(&bare)?, &BTreeSet::from_iter(wanted.stacks.clone())));
+            ensure!(
+                new.is_empty(),
+                "these run here, and wouldn't come back: {new}. Save them, and run `runbook inspect` again"
+            );
+        }
         if !wanted.images.is_empty() {
             let local = list(bare.look(Job::of("look_local_images", &wanted.images))?.lines());
             ensure!(
@@ -225,6 +235,17 @@ fn misfit(backup: &Backup<'_>, wanted: &Wanted, all: &[Series<'_>], chosen: &[&S
     let Some(recovery) = wanted.recovery.as_ref().filter(|it| !it.is_empty()) else { return Ok(None) };
     let new = recovery.missed(all, chosen)?;
     Ok((!new.is_empty()).then(|| format!("it doesn't restore {}", list(new))))
+}
+
+/// Returns the projects and containers that run on the host with data.
+pub(crate) fn running(shell: &crate::shell::Shell<'_>) -> Result<Vec<String>> {
+    let names = shell.look(Job::new("look_running_stacks"))?;
+    Ok(names.lines().filter(|it| !it.is_empty() && !it.starts_with("runbook-")).map(str::to_owned).collect())
+}
+
+/// Returns those of them that aren't known, if the host is the saved one.
+pub(crate) fn unsaved<'r>(running: &'r [String], known: &BTreeSet<String>) -> BTreeSet<&'r String> {
+    running.iter().filter(|name| !known.contains(*name) && running.iter().any(|it| known.contains(it))).collect()
 }
 
 /// Returns a checksum of the mounts in each of some Compose files, which are given as `SERIES:/PATH`.

@@ -60,6 +60,8 @@ pub(crate) struct Survey<'a> {
     /// The mounts that start empty, and those that the host has by itself.
     pub(crate) empty: BTreeSet<String>,
     pub(crate) present: BTreeSet<String>,
+    /// The projects and containers that come back, or that need not.
+    pub(crate) known: BTreeSet<String>,
     /// True if the user has chosen the night.
     pub(crate) is_fixed: bool,
     /// The projects whose variables may be empty.
@@ -99,6 +101,7 @@ impl<'a> Survey<'a> {
             }
         }
         survey.place_home_assistant();
+        survey.ask_about_top_folders();
         survey.choose_among_rivals();
         survey.lay_out(&contents);
         survey.plan_loads(&contents.configured);
@@ -217,7 +220,13 @@ impl<'a> Survey<'a> {
     /// Returns the paths that stacks mount, as `SERIES:/PATH`. With `or_would`, also where the missing ones would be.
     pub(crate) fn mounted(&self, or_would: bool) -> Vec<String> {
         let mut all = BTreeSet::new();
-        for place in self.mounts().map(|it| &it.2.place) {
+        let variables = self
+            .stacks
+            .iter()
+            .filter(|it| !it.is_on_host)
+            .flat_map(|it| &it.texts)
+            .filter(|it| !it.ends_with("ml") && self.may_have(it));
+        for place in self.mounts().map(|it| &it.2.place).chain(variables) {
             let is_dumped = self.loads.iter().any(|it| it.data == *place && it.files.is_none());
             match self.layout.source_of(place) {
                 _ if is_dumped => {}

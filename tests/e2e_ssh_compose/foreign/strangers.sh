@@ -167,7 +167,7 @@ live() {
 markers() {
   for name in pages media photos uploads; do
     [ $name = uploads ] && stack=wiki || stack=notes
-    echo "$name $(docker exec $stack-app-1 sh -c "[ \$(cat /$name/lib/$name-* | wc -c) = 200000 ] && tail -n 1 /$name/$name")"
+    echo "$name $(docker exec "$stack-app-1" sh -c "[ \$(cat /$name/lib/$name-* | wc -c) = 200000 ] && tail -n 1 /$name/$name")"
   done
   for name in "${databases[@]}"; do echo "$name $(sql "$name" "select count(*) from $name" || echo failed)"; done
   [ "$tool" != disk ] || echo "lone $(docker exec lone sh -c 'test -e /lone/marker && env' | grep -qx 'WORD=hush "a"' && echo 3)"

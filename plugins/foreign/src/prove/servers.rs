@@ -14,6 +14,9 @@ use crate::server::{Revival, Sources, example};
 use crate::shell::Job;
 use crate::{databases, dates};
 
+/// The age from which a dump fails the test. Some are made weekly.
+const STALE: i64 = 8 * dates::DAY;
+
 /// A database server, with the places that its recovery gives to its files.
 #[derive(Input)]
 pub(crate) struct Trial {
@@ -72,6 +75,15 @@ impl Trial {
         };
         let dumps: Vec<_> =
             self.sources.dumps.iter().map(|(name, pattern)| Ok((name, newest(pattern)?))).collect::<Result<_>>()?;
+        let night = all.iter().map(|it| it.snapshot.time).max().unwrap_or_default();
+        for (_, (made, place)) in dumps.iter().filter(|it| self.sources.files.is_none() && it.0 != crate::server::ROLES)
+        {
+            ensure!(
+                night - made < STALE,
+                "{place} is {} older than the backup: has its job stopped?",
+                runbook_backup_core::time::age(night - made)
+            );
+        }
         let mounts = self.mounts.values().filter(|it| **it != self.data || self.sources.files.is_some());
         let places = outermost(
             mounts.chain(&self.texts).chain(dumps.iter().map(|it| &it.1.1)).map(|it| it.trim_end_matches("/toc.dat")),

@@ -133,7 +133,18 @@ impl<'a> Staging<'a> {
                 }
                 _ if !obstacle.is_empty() => fail!("{} can't be restored on {host}: {obstacle}", said(place)),
                 _ if !users.is_empty() => {
-                    fail!("{} is in use on {host}: stop these containers first: {users}", said(place))
+                    let others = self
+                        .spots
+                        .iter()
+                        .filter(|it| it.is_mounted && it.state != State::Done && existing == Some(Existing::Replace));
+                    let all = BTreeSet::from_iter(
+                        others.map(|it| &it.users).chain([users]).flat_map(|it| it.split_whitespace()),
+                    );
+                    fail!(
+                        "{} is in use on {host}: stop these containers first: {}",
+                        said(place),
+                        Vec::from_iter(all).join(" ")
+                    )
                 }
                 _ => {}
             }

@@ -73,6 +73,36 @@ impl Survey<'_> {
         }
     }
 
+    /// The only folder of an archive may be the place where a container saw a mount, or the only entry of that mount.
+    pub(super) fn ask_about_top_folders(&mut self) {
+        for part in self.layout.parts.clone() {
+            let (series, name) = (&self.series[part.series], file_name(&part.source));
+            let Some((.., mount)) = self.mounts().find(|it| it.2.place == part.place) else { continue };
+            let is_clear = is_among("*volume* source* src from _data backup*", name)
+                || mount.target == part.source
+                || file_name(&part.place) == name;
+            let is_alone = series.snapshot.packed > 0
+                && series.snapshot.member.is_none()
+                && series.tree.children("/") == [&part.source];
+            if is_alone && !is_clear && series.snapshot.only.is_empty() && series.tree.nearest("/").is_implied {
+                let text = format!(
+                    "{} has only the folder {name}, with {}",
+                    series.snapshot.handle,
+                    self.glimpse(part.series, &part.source)
+                );
+                let seen_in = |folder: &str| format!("the container had those in {folder}");
+                let mut choices =
+                    vec![choice("strip", seen_in(&mount.target)), choice("keep", seen_in(&join(&mount.target, name)))];
+                // PostgreSQL has a folder for its version.
+                choices.rotate_left(usize::from(name.parse::<u32>().is_ok()));
+                if self.questions.ask(format!("top@{}", series.snapshot.series), text, choices) == "keep" {
+                    self.series[part.series].places.remove(&part.source);
+                    self.series[part.series].set("/", &part.place);
+                }
+            }
+        }
+    }
+
     /// Returns the folders that have been offered for mounts.
     pub(super) fn account_for_mounts(&mut self) -> Vec<Spare> {
         let (spares, mut offered) = (self.spares(), Vec::new());
@@ -230,6 +260,29 @@ impl Survey<'_> {
                 );
             }
         }
+        self.known = self
+            .stacks
+            .iter()
+            .flat_map(|it| {
+                [
+                    it.record.as_ref().map_or(it.project.as_str(), |it| it.label("project")),
+                    it.services.first().map_or("", |it| &it.container_name),
+                ]
+            })
+            .map(str::to_owned)
+            .collect();
+        self.known.remove("");
+        let unsaved = list(crate::prove::unsaved(&contents.running, &self.known));
+        if !unsaved.is_empty() {
+            let text = format!("These run on the host with data, and wouldn't come back from this backup: {unsaved}");
+            self.questions.ask(
+                "unsaved@host".to_owned(),
+                &text,
+                vec![choice("waive", "they need no backup, or have another")],
+            );
+            self.lack("other stacks", text, "");
+        }
+        self.known.extend(contents.running.clone());
         for path in &contents.unread {
             self.lack(path, "it can't be read, so a stack may be missing, or may mount other data", "");
         }

@@ -154,6 +154,27 @@ impl Survey<'_> {
                 return None;
             }
         };
+        // It may have been started with `--env-file`.
+        let sets_one = |text: &str| {
+            stack.unset.union(&stack.defaulted).any(|name| crate::variables::Variables::parse(text).get(name).is_some())
+        };
+        let others = files
+            .texts
+            .iter()
+            .filter(|(path, text)| parent(path) == files.found_in && path.ends_with(".env") && sets_one(text));
+        let mut choices = Vec::from_iter(others.map(|it| choice(file_name(it.0), "start it with that file")));
+        if !choices.is_empty() && !stack.has_env && records.is_empty() {
+            choices.push(choice("none", "start it without"));
+            let answer = self.questions.ask(
+                format!("env@{label}"),
+                format!("Another file than .env has values for the stack in {label}"),
+                choices,
+            );
+            if answer != "none" {
+                let env_files = vec![join(&files.found_in, &answer)];
+                return self.candidate(contents, index, &StackFiles { env_files, resolved: None, ..files.clone() });
+            }
+        }
         let ran = (!records.is_empty()).then(|| records.iter().any(|it| it.ran));
         let mut differing = stack.unset.clone();
         for (record, service) in records

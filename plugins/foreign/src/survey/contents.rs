@@ -52,6 +52,8 @@ pub(crate) struct Contents<'a> {
     pub(crate) unread: Vec<String>,
     /// The volume of each location of autorestic.
     pub(crate) locations: BTreeMap<String, String>,
+    /// The projects and containers that run on the host with data.
+    pub(crate) running: Vec<String>,
     pub(crate) fstab: String,
     pub(crate) host_name: String,
     /// The folder of the backup itself.
@@ -94,6 +96,9 @@ impl<'a> Contents<'a> {
         }
         for (index, series) in self.series.iter().enumerate() {
             self.dumps.extend(read_dumps(backup, index, series, !self.stacks.is_empty() || !self.records.is_empty())?);
+        }
+        if !self.stacks.is_empty() || !self.records.is_empty() {
+            self.running = crate::prove::running(&backup.shell)?;
         }
         Ok(self)
     }

@@ -233,6 +233,16 @@ impl Survey<'_> {
         } else {
             let (had, lacks): (Vec<_>, Vec<_>) =
                 load.logins.iter().cloned().partition(|it| load.has_dump_of(&it.database));
+            for (dump, place) in load.dumps.values() {
+                let age = self.series[0].snapshot.time - dump.time;
+                if age > 2 * DAY {
+                    self.lack(
+                        format!("dump {place}"),
+                        format!("it was {} old at the last backup", runbook_backup_core::time::age(age)),
+                        "",
+                    );
+                }
+            }
             for it in &lacks {
                 self.lack(
                     format!("server {}", server.said()),

@@ -175,3 +175,17 @@ fn a_copy_of_sqlite_without_its_original_is_asked_about() {
         assert_eq!(survey.questions.open.len(), questions);
     }
 }
+
+#[test]
+fn another_file_with_the_variables_of_a_stack_is_asked_about() {
+    let snapshot = made(27);
+    let texts = [
+        ("/srv/a/compose.yaml", "services: {app: {image: a, volumes: ['${AT:-./d}:/d']}}"),
+        ("/srv/a/prod.env", "AT=/srv/b"),
+    ];
+    let survey = survey(&snapshot, &["/srv/a/", "/srv/b/", "/srv/b/x"], &texts);
+    assert_eq!(
+        (&*survey.questions.open[0].id, &*survey.stacks[0].services[0].mounts[0].place),
+        ("env@/srv/a", "/srv/b")
+    );
+}
