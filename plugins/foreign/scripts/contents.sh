@@ -62,12 +62,16 @@ look_running_stacks() {
   docker ps --format '{{if .Mounts}}{{or (.Label "com.docker.compose.project") .Names}}{{end}}'
 }
 
-# look_local_images IMAGE...: prints those that this host has, but not from a registry.
-look_local_images() {
+# find_unpullable IMAGE...: prints those that no registry has. One that this host has got from a registry passes.
+find_unpullable() {
+  command -v docker > /dev/null || { echo "warning: without Docker here, nothing shows that the images can be pulled"; return; }
   for image; do
-    digests=$(docker image inspect -f '{{.RepoDigests}}' -- "$image" 2> /dev/null) || continue
+    digests=$(docker image inspect -f '{{.RepoDigests}}' -- "$image" 2> /dev/null) || digests=absent
     name=${image##*/}
-    case $digests in *"${name%%[:@]*}@"*) ;; *) timeout 60 docker manifest inspect -- "$image" > /dev/null || echo "$image" ;; esac
+    case $digests in *"${name%%[:@]*}@"*) continue ;; esac
+    # Only the daemon knows mirrors and plain registries.
+    { timeout 60 docker manifest inspect -- "$image" || { [ "$digests" = absent ] && docker pull --quiet -- "$image"; }; } > /dev/null ||
+      echo "image $image"
   done
 }
 

@@ -173,7 +173,7 @@ impl Catalog {
 
     fn of_restic(all: Option<Vec<ResticSnapshot>>) -> Result<Self> {
         let mut all = all.unwrap_or_default();
-        all.sort_by(|a, b| a.time.cmp(&b.time));
+        all.sort_by(|a, b| (&a.time, &a.id).cmp(&(&b.time, &b.id)));
         let mut snapshots = Vec::new();
         for ResticSnapshot { id, time, hostname, tags, paths, summary } in all {
             let tags = tags.unwrap_or_default();

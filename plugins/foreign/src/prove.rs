@@ -45,7 +45,7 @@ pub(crate) struct Wanted {
     /// The projects and containers that the inspection has accounted for. On a host that runs one of them, the test fails for others.
     #[input(default)]
     stacks: Vec<String>,
-    /// The images that the recovery pulls. The test fails for one that this host has, and no registry.
+    /// The images that the recovery pulls. The test fails for one that no registry has.
     #[input(default)]
     images: Vec<String>,
     /// The questions that the inspection has left open. The test fails for them.
@@ -200,7 +200,12 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
             );
         }
         if !wanted.images.is_empty() {
-            let local = list(bare.look(Job::of("look_local_images", &wanted.images))?.lines());
+            let job = Job::of("find_unpullable", &wanted.images);
+            let lines = bare
+                .change("look for the images, and pull those in doubt", job, |it| it.repeats())?
+                .unwrap_or_default()
+                .ok()?;
+            let local = list(lines.iter().filter_map(|it| it.strip_prefix("image ")));
             ensure!(
                 local.is_empty(),
                 "a new host can't pull {local}. Push it to a registry, or take it out of the step's `images`"

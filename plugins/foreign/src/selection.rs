@@ -89,7 +89,9 @@ pub(crate) fn find<'a>(chosen: &[&'a Snapshot], text: &str) -> Result<(&'a Snaps
 
 /// Returns the shortest way to write a path of a snapshot.
 pub(crate) fn write(chosen: &[&Snapshot], snapshot: &Snapshot, source: &str) -> String {
-    let is_clear = find(chosen, source).is_ok_and(|(found, _)| found == snapshot);
+    // Of jobs with the same paths, another one may be the newest tomorrow.
+    let has_twin = chosen.iter().any(|it| it.paths == snapshot.paths && it.job() != snapshot.job());
+    let is_clear = !has_twin && find(chosen, source).is_ok_and(|(found, _)| found == snapshot);
     if is_clear { source.to_owned() } else { format!("{}:{source}", snapshot.series) }
 }
 

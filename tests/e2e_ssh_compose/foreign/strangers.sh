@@ -107,8 +107,8 @@ store() {
     borg)
       [ "$layout" != jobs ] || set -- old "${@:2}"
       borg create --timestamp "${when/ /T}" "::$1-${when/ /T}.$(date +%6N)" "${@:2}" ;;
-    tar) tar -czf "$archive" "${@:2}" || [ $? = 1 ] ;;
-    increments) tar -g "/srv/.snar-$1" -czf "$archive" "${@:2}" || [ $? = 1 ] ;;
+    tar) tar -I 'gzip -1' -cf "$archive" "${@:2}" || [ $? = 1 ] ;;
+    increments) tar -g "/srv/.snar-$1" -I 'gzip -1' -cf "$archive" "${@:2}" || [ $? = 1 ] ;;
   esac
   [ ! -e "$archive" ] || { [ "$fault" != cut-archive ] || truncate -s -3000 "$archive"; touch -d "$when" "$archive"; }
 }
