@@ -169,10 +169,17 @@ impl Revival<'_> {
         Holdings::parse(&self.shell.look(self.job(Job::new("look_holdings")))?)
     }
 
-    fn check_files(&self) -> Result<()> {
+    /// A copy of a running server may have missed a write, and no check shows that.
+    fn check_files(&self, files: &Holdings) -> Result<()> {
         self.change("read all rows of the restored files", Job::new("check_server_files"))
-            .context("its files are damaged")
-            .map(drop)
+            .context("its files are damaged")?;
+        if self.sources.files != Some(ServerFiles::Clean) {
+            warn!(
+                "its files were copied while it ran, so the last changes may be missing in {}",
+                list(files.databases.keys())
+            );
+        }
+        Ok(())
     }
 
     /// Gives the server its data, and returns the number of its tables.
@@ -185,8 +192,10 @@ impl Revival<'_> {
         let mut fault = files.as_ref().err().map(|it| it.message().to_owned());
         if matches!(rank, ServerFiles::Clean | ServerFiles::First) && fault.is_none() {
             files = files.and_then(|it| it.serving(logins));
-            let checked =
-                if rank == ServerFiles::First && files.is_ok() { failure(self.check_files())? } else { Ok(()) };
+            let checked = match &files {
+                Ok(files) if rank == ServerFiles::First => failure(self.check_files(files))?,
+                _ => Ok(()),
+            };
             match (&files, &checked) {
                 (Ok(files), Ok(())) if self.copies.is_empty() => return Ok(tables(files)),
                 (Ok(files), Ok(()))
@@ -235,7 +244,7 @@ impl Revival<'_> {
             }
         };
         back()?;
-        self.check_files().context(format!("{why}; `files = \"aside\"` takes the dumps anyway"))?;
+        self.check_files(&files).context(format!("{why}; `files = \"aside\"` takes the dumps anyway"))?;
         warn!("it runs on its restored files, since {why}");
         Ok(tables(&files.serving(logins)?))
     }
