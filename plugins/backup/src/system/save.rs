@@ -323,7 +323,7 @@ fn gap(service: &str, facts: &Facts, input: &Save, profile: &Profile) -> Option<
     let is_transient =
         facts.units().iter().any(|(name, it)| stem(name) == service && it.get("UnitFileState") == Some(&"transient"));
     match service {
-        _ if is_excluded && !is_dumped && service != "docker" => Some("its data are excluded"),
+        _ if is_excluded && !is_dumped => Some("its data are excluded"),
         _ if input.stop_services.iter().any(|it| stem(it) == service) || is_dumped => None,
         _ if is_among("postgres* mysql mysqld mariadb*", service) && !service.contains("exporter") => {
             Some("root can't log in to dump it, so it needs `stop_services`")
