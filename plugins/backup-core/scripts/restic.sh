@@ -262,7 +262,8 @@ remember_repository() {
   grep -qsxF "$digest" "$known_repositories" || (umask 077; printf '%s\n' "$digest" >> "$known_repositories")
 }
 
-tag_snapshot() { restic tag --add "$2" "$1" > /dev/null; }
+# From the cache, this would bring back a snapshot that the server has lost with its data.
+tag_snapshot() { restic --no-cache tag --add "$2" "$1" > /dev/null; }
 
 # fetch_files SNAPSHOT TARGET [FOLDER PATH]... -- OPTION...: restores into TARGET, where each PATH leads to a FOLDER.
 # So one restic writes to several disks. Only that process sees the mounts.
