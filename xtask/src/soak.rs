@@ -1,19 +1,5 @@
 //! `cargo xtask soak [NAME] [SEEDS]` runs the tests that take hours: all of them, or one.
-//!
-//! | name | what a seed stands for |
-//! | --- | --- |
-//! | `evenings` | a run in the simulated world, in which calls are lost or take hours, and the process is killed and resumed |
-//! | `plans` | a random runbook in the simulated world: what its plan says must come true |
-//! | `random` | a random runbook on real SSH hosts, compared with an oracle |
-//! | `actions` | a row of the tables that hold each action against the real tool |
-//! | `compose` | a random Docker host that is saved and restored, and a record after which a recovery of five stacks is killed |
-//! | `dqlite` | damage to a real dqlite cluster, from which `microk8s-recover` must get the most rows |
-//! | `etcd` | a damaged etcd cluster and a kind of snapshot, from which it's restored |
-//! | `sites` | a sequence of refreshes, take-overs and failbacks of services on real ZFS pools, with writes on both sites |
-//! | `hosts` | a place at which runs on SSH hosts, on nodes with containerd and with pulumi are killed or lose their connection. Rehearsals and repeated drift checks come with it |
-//! | `cluster` | a record after which `runbooks/dr.toml` is killed on a real Kubernetes. Runs that are killed at each change come with it |
-//! | `kubeadm` | one of the scenarios in which machines with the real kubeadm are switched off |
-//! | `fuzz` | the seed of libFuzzer for 100,000 inputs to each target |
+//! `tests/README.md` says what a seed stands for in each.
 //!
 //! SEEDS is a range `FROM..TO`, without TO, so that a later soak can begin at TO. Where there's a fixed list of places or
 //! scenarios, seed `n` stands for number `n` modulo their count.
@@ -255,14 +241,18 @@ fn kubeadm(request: &Request) -> bool {
 
 /// Fuzzes each target. What is new goes below `target`, so that only who minimises it changes the repository's corpora.
 fn fuzzing(request: &Request) -> bool {
-    let Ok(programs) = std::fs::read_dir("fuzz/libfuzzer/fuzz_targets") else { return false };
-    let name = |path: &Path| path.file_stem().map(|name| name.to_string_lossy().into_owned());
-    let mut names: Vec<String> = programs.flatten().filter_map(|program| name(&program.path())).collect();
+    fuzz_all(request, "plugins", "plugins/corpus") & fuzz_all(request, "libfuzzer", "corpus")
+}
+
+/// Runs the targets of one package below `fuzz/`.
+fn fuzz_all(request: &Request, package: &str, corpora: &str) -> bool {
+    let Ok(folders) = std::fs::read_dir(Path::new("fuzz").join(corpora)) else { return false };
+    let mut names = Vec::from_iter(folders.flatten().map(|it| it.file_name().to_string_lossy().into_owned()));
     names.sort();
     let fuzz = |name: &str, limits: &[String]| {
-        let found = format!("libfuzzer/target/soak/{name}");
+        let found = format!("{package}/target/soak/{name}");
         let mut run = Command::new("cargo");
-        run.args(["+nightly", "fuzz", "run", "--fuzz-dir", "libfuzzer", name, &found, &format!("corpus/{name}"), "--"]);
+        run.args(["+nightly", "fuzz", "run", "--fuzz-dir", package, name, &found, &format!("{corpora}/{name}"), "--"]);
         run.args(limits).args(["-rss_limit_mb=2048", "-timeout=20", "-print_final_stats=1"]);
         std::fs::create_dir_all(Path::new("fuzz").join(&found)).is_ok() && ends_well(run.current_dir("fuzz"))
     };
@@ -275,7 +265,7 @@ fn fuzzing(request: &Request) -> bool {
         None => fuzz(name, &[format!("-max_total_time={seconds}")]),
     };
     let failed: Vec<&String> = names.iter().filter(|name| !passes(name)).collect();
-    failed.iter().for_each(|name| say(&format!("{name}: the input is below fuzz/libfuzzer/artifacts/{name}")));
+    failed.iter().for_each(|name| say(&format!("{name}: the input is below fuzz/{package}/artifacts/{name}")));
     failed.is_empty()
 }
 

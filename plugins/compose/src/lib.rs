@@ -7,6 +7,8 @@
 //! All commands are functions of the shell libraries here and in the backup core, which runs them side by side.
 //! They keep whatever may be secret on the host, so none of it reaches the plugin or the journal.
 
+#![cfg_attr(fuzzing, no_main)]
+
 mod adopt;
 mod backups;
 mod catalog;
@@ -15,6 +17,8 @@ mod describe;
 mod docker;
 mod down;
 mod files;
+#[cfg(any(test, fuzzing))]
+mod fuzz;
 mod going_back;
 mod health;
 mod host;
@@ -36,6 +40,7 @@ mod up;
 
 use runbook_backup_core::{paths, words};
 
+#[cfg(not(fuzzing))]
 runbook_sdk::plugin! {
     manifest: "plugin.toml",
     actions: {

@@ -5,10 +5,14 @@
 //! each part, and `outline` writes the runbooks. What is left over on either side becomes one of the `questions`.
 //! `server` chooses between a database's files and its dumps, in a recovery and in its test.
 
+#![cfg_attr(fuzzing, no_main)]
+
 mod backup;
 mod catalog;
 mod databases;
 mod dates;
+#[cfg(any(test, fuzzing))]
+mod fuzz;
 mod history;
 mod inspect;
 mod layout;
@@ -31,6 +35,7 @@ mod tree;
 mod variables;
 mod words;
 
+#[cfg(not(fuzzing))]
 runbook_sdk::plugin! {
     manifest: "plugin.toml",
     actions: {
