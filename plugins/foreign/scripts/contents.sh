@@ -58,20 +58,20 @@ look_mount_sums() {
 
 # Prints the project, or else the name, of each running container that mounts something.
 look_running_stacks() {
-  [ -S /run/docker.sock ] || return 0
-  docker ps --format '{{if .Mounts}}{{or (.Label "com.docker.compose.project") .Names}}{{end}}'
+  docker ps --format '{{if .Mounts}}{{or (.Label "com.docker.compose.project") .Names}}{{end}}' || [ ! -S /run/docker.sock ]
 }
 
-# find_unpullable IMAGE...: prints those that no registry has. One that this host has got from a registry passes.
+# find_unpullable IMAGE...: prints those that no registry has.
 find_unpullable() {
   command -v docker > /dev/null || { echo "warning: without Docker here, nothing shows that the images can be pulled"; return; }
   for image; do
-    digests=$(docker image inspect -f '{{.RepoDigests}}' -- "$image" 2> /dev/null) || digests=absent
-    name=${image##*/}
-    case $digests in *"${name%%[:@]*}@"*) continue ;; esac
-    # Only the daemon knows mirrors and plain registries.
-    { timeout 60 docker manifest inspect -- "$image" || { [ "$digests" = absent ] && docker pull --quiet -- "$image"; }; } > /dev/null ||
-      echo "image $image"
+    ! timeout 60 docker manifest inspect -- "$image" > /dev/null || continue
+    # Only the daemon knows mirrors and plain registries. Pulling by digest leaves this host's tag alone.
+    pulled=$image name=${image##*/}
+    if digests=$(docker image inspect -f '{{range .RepoDigests}}{{println .}}{{end}}' -- "$image" 2> /dev/null); then
+      pulled=$(printf '%s\n' "$digests" | grep -F -m 1 -e "${name%%[:@]*}@") || :
+    fi
+    { [ -n "$pulled" ] && docker pull --quiet -- "$pulled" > /dev/null; } || echo "image $image"
   done
 }
 
@@ -79,8 +79,9 @@ print_copy() { if [ -f "$copies$1" ]; then cat "$copies$1"; else print_file "$1"
 
 # look_dump PATH: prints as a text what kind of dump a file is, whether it's whole, and its databases, owners and tables.
 look_dump() {
-  print_copy "$1" | head -c 1000000 > "$private/dump"
+  { (print_copy "$1") || : > "$private/failed"; } | head -c 1000000 > "$private/dump"
   kind=$(dump_kind "$private/dump")
+  [ "$kind" != unknown ] || all_went_well || [ "$(wc -c < "$private/dump")" = 1000000 ] || kind=unread
   printf 'file %s\n kind %s\n' "$1" "$kind"
   case $kind in
     custom)

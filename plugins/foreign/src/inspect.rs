@@ -160,6 +160,7 @@ fn inspect(machine: &Machine, wanted: &Wanted) -> Result<Inspection> {
         if nights.go_back(&backup, &survey, &mut access)? {
             continue;
         }
+        ensure!(survey.unfound.is_empty(), "the backup has no {}", crate::words::list(&survey.unfound));
         survey.is_fixed = !access.snapshot.is_empty();
         survey.lacks.splice(..0, nights.lacks);
         for id in Vec::from_iter(survey.questions.unused().cloned()) {

@@ -294,6 +294,11 @@ impl Revival<'_> {
         for login @ Login { user, database, .. } in &self.sources.logins {
             match failure(self.shell.look(self.job(login_job(login).then("look_login"))))? {
                 Ok(answer) if answer == "unknown" => {
+                    ensure!(
+                        !self.is_test || login.variable.ends_with('/'),
+                        "the login of {user} to {database} can't be tried: Compose 2 gives no {}. {advice}",
+                        login.variable
+                    );
                     warn!("the login of {user} to {database} isn't tried, since its password isn't known")
                 }
                 Ok(answer) => ensure!(

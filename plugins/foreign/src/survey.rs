@@ -72,6 +72,8 @@ pub(crate) struct Survey<'a> {
     pub(crate) networks: BTreeMap<String, String>,
     /// The folder of an old disk whose own services come back.
     pub(crate) system: Option<String>,
+    /// The paths that the user has given a place, and that these snapshots lack. Earlier ones may have them.
+    pub(crate) unfound: BTreeSet<String>,
 }
 
 impl<'a> Survey<'a> {
@@ -166,8 +168,7 @@ impl<'a> Survey<'a> {
                 }
                 count += 1;
             }
-            // It may be in an earlier snapshot, which is only read later.
-            ensure!(count > 0 || hints.answers.values().any(|it| it == "earlier"), "the backup has no {from}");
+            self.unfound.extend((count == 0).then(|| from.clone()));
         }
         Ok(())
     }

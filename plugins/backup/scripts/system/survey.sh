@@ -167,11 +167,21 @@ describe_database() {
     --skip-add-locks --skip-disable-keys > mysql-system.sql
 }
 
+# Prints the file with which the service was started, and those that it includes.
+mosquitto_settings() {
+  main=$(systemctl show --property=ExecStart mosquitto.service | sed -nE 's/.* (-c|--config-file) ([^ ]+).*/\2/p')
+  awk 1 "${main:=/etc/mosquitto/mosquitto.conf}" || return
+  awk '$1 == "include_dir" { print $2 }' "$main" | while IFS= read -r included; do
+    for part in "$included"/*.conf; do [ ! -e "$part" ] || awk 1 "$part" || exit; done
+  done
+}
+
 # Mosquitto and Redis keep their data in memory for up to an hour.
 flush_services() {
   [ "$(ask_redis ping 2>&1)" != PONG ] || [ "$(ask_redis save)" = OK ] || echo "stale: Redis can't write its file"
   systemctl is-active --quiet mosquitto.service 2> /dev/null || return 0
-  file=$(cat /etc/mosquitto/mosquitto.conf /etc/mosquitto/conf.d/*.conf 2> /dev/null | awk '
+  settings=$(mosquitto_settings) || { echo "stale: Mosquitto's settings can't be read"; return; }
+  file=$(printf '%s\n' "$settings" | awk '
     BEGIN { it["persistence_file"] = "mosquitto.db" }
     { it[$1] = $2 }
     END { if (it["persistence"] == "true") print it["persistence_location"] "/" it["persistence_file"] }')

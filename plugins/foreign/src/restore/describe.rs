@@ -32,7 +32,7 @@ pub(super) fn checks(backup: &Backup<'_>, chosen: &[&Snapshot], wanted: &Wanted)
     }
 
     let note = backup.shell.without_keys().look(Job::of("look_state", [crate::prove::note(&wanted.name)]))?;
-    let (what, advice) = ("test restore", "run the proof that `runbook inspect` has written");
+    let (what, advice) = ("test restore", "run the test restore that `runbook inspect` has written");
     checks.push(match note.trim().parse::<i64>().map(|time| now - time) {
         Ok(age) => {
             Check { test_age: Some(age), ..Check::new(what, format!("of a backup that is {} old", time::age(age)), "") }

@@ -232,7 +232,7 @@ pub(crate) fn read_dumps(
             dump.engine = match kind {
                 Some("custom" | "postgres") => Some(Engine::Postgres),
                 Some("mysql") => Some(Engine::MySql),
-                Some("other") => None,
+                Some("other" | "unread") => None,
                 _ if is_named
                     && (bytes(&dump) < 40
                         || family.len() > 1
@@ -242,7 +242,7 @@ pub(crate) fn read_dumps(
                 }
                 _ => return is_stub && age < 3,
             };
-            let goes_on = !dump.is_usable() && (is_stub || dump.engine.is_some());
+            let goes_on = !dump.is_usable() && (is_stub || dump.engine.is_some() || dump.all("kind").eq(["unread"]));
             dumps.push(dump);
             goes_on
         });

@@ -11,9 +11,9 @@ use crate::dates::DAY;
 use crate::paths::{file_name, is_in, is_volume, join, place_at, said, usual_path};
 use crate::questions::choice;
 use crate::stacks::Stack;
-use crate::words::list;
 use runbook_backup_core::machine::is_among;
 use runbook_backup_core::measure::is_dated;
+use runbook_backup_core::words::list;
 
 /// Something that a backup lacks.
 #[derive(Debug, Clone, PartialEq, Eq, Output)]
@@ -73,7 +73,7 @@ impl Survey<'_> {
                 )
             };
             let files = series.tree.files_in("/").map(|it| it.0).filter(|_| snapshot.is_beside_archives);
-            let unread = list(files.filter(is_unread).filter(|it| !self.is_used(index, it)));
+            let unread = crate::words::list(files.filter(is_unread).filter(|it| !self.is_used(index, it)));
             if !unread.is_empty() {
                 let text =
                     format!("These may be newer backups, and have to be unpacked or joined by hand first: {unread}");
@@ -128,7 +128,7 @@ impl Survey<'_> {
         if !archives.is_empty() {
             self.lack(
                 "archives",
-                format!("restored as files, and not opened: {}", list(archives)),
+                format!("restored as files, and not opened: {}", crate::words::list(archives)),
                 "inspect their folder afterwards",
             );
         }
@@ -153,7 +153,7 @@ impl Survey<'_> {
                 }
             })
         };
-        let orphans = list(copies.iter().rev().filter(|it| !has_original(it)));
+        let orphans = crate::words::list(copies.iter().rev().filter(|it| !has_original(it)));
         if !orphans.is_empty() && !self.stacks.is_empty() {
             let text = format!("These look like copies of SQLite databases, and no stack has the originals: {orphans}");
             let way = "leave them so; --into COPY=FILE would put one where its application expects it";

@@ -101,6 +101,7 @@ impl Survey<'_> {
                     Some(file) => drop(self.sqlite.insert(file, place)),
                     None => self.unloaded(&place, "the folder of its database isn't in the backup"),
                 },
+                None if dump.has("kind unread") => self.unloaded(&place, "it can't be read"),
                 None if !dump.has("kind unknown") => {
                     self.unloaded(&place, "only single files of PostgreSQL, MariaDB and MySQL can be")
                 }
