@@ -123,11 +123,6 @@ impl Microk8s {
         &self.lab
     }
 
-    /// The hosts, to stop one.
-    pub fn lab_mut(&mut self) -> &mut SshLab {
-        &mut self.lab
-    }
-
     /// Sets the state of the stand-in for `microk8s` on a host; its keys are at the top of `tests/standins/microk8s`.
     pub fn set_state(&self, host: &SshHost, state: &Value) {
         host.machine().put(format!("{STATE}/microk8s.json"), state.to_string(), 0o644);

@@ -3,6 +3,8 @@
 mod deb;
 mod dist;
 mod image;
+#[cfg(test)]
+mod reference;
 mod soak;
 
 /// The program's command line, for its man pages and completions. It is included by path, because a dependency on
@@ -35,7 +37,7 @@ fn main() -> ExitCode {
 fn usage() -> ExitCode {
     say("usage:
   cargo xtask soak [NAME] [SEEDS]     run the tests that take hours, or one of them
-      NAME:  evenings, plans, random, hosts, cluster, kubeadm or fuzz
+      NAME:  see \"Soaks\" in tests/README.md
       SEEDS: a range FROM..TO (without TO), or a number of new seeds
   cargo xtask soak fuzz SECONDS       fuzz each target for this long
   cargo xtask dist [--key FILE]       what users download, into target/download; signed with an SSH key

@@ -93,8 +93,8 @@ pub(crate) enum Command {
     /// Find your machines, and set up their nightly backup
     ///
     /// Takes hosts from ~/.ssh/config and from an Ansible inventory, and clusters from your kubeconfig. Logs in, labels
-    /// what runs there, and lists the recoveries that fit. For Docker hosts, it offers to make a first backup, to prove
-    /// it, and to schedule both. Nothing is changed on a host before you have agreed to that.
+    /// what runs there, and lists the recoveries that fit. For Docker hosts, whole servers and clusters, it offers a
+    /// first backup and a test restore, and schedules both. Nothing is changed on a host before you have agreed.
     #[command(after_help = "Examples:
   runbook init                                  start in an empty folder
   runbook init --ansible inventory/hosts.yml    include this inventory
@@ -132,7 +132,8 @@ pub(crate) enum Command {
     Recover(RecoverHome),
     /// Look into a backup of another tool, and write the runbook that restores it
     ///
-    /// Reads restic, borg, tarballs and the backups of Home Assistant. Lists their series, the stacks, volumes and
+    /// Reads restic, borg, tarballs, copied folders, an old disk and the backups of Home Assistant.
+    /// Lists their series, the stacks, volumes and
     /// databases in them, and what they lack. The backup is never written to.
     #[command(after_help = "Examples:
   runbook inspect /mnt/usb/borg --to root@192.168.1.30

@@ -126,6 +126,9 @@ pub struct Action {
     /// then starts again, and nobody is asked.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restarts_after_reboot: bool,
+    /// The action that new runbooks use in its place. This one keeps working, but `runbook explain` doesn't list it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaced_by: Option<String>,
     /// A description of the action's undo, for people.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub undo: String,

@@ -67,7 +67,7 @@ pub(crate) struct Init {
     /// Take everything that's found, without questions, and set up no backup
     #[arg(long, short)]
     pub(crate) yes: bool,
-    /// Only set up the nightly backup of the Docker hosts in hosts.toml
+    /// Only set up the nightly backups of the machines in hosts.toml
     #[arg(long, conflicts_with_all = ["ansible", "yes", "access"])]
     pub(crate) backups: bool,
     /// Only give those hosts access to the backup's server, as a new machine needs it

@@ -97,7 +97,7 @@ Examples:
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct Signers {
     /// Trusted signers, in OpenSSH's format [default: ~/.config/runbook/allowed_signers]
-    #[arg(long, value_name = "FILE", env = "RUNBOOK_ALLOWED_SIGNERS")]
+    #[arg(long, value_name = "FILE", env = "RUNBOOK_ALLOWED_SIGNERS", hide_env_values = true)]
     pub(crate) allowed_signers: Option<PathBuf>,
 }
 

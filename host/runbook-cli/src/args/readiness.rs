@@ -32,7 +32,7 @@ pub(crate) struct Status {
     /// The folder with the runbooks
     #[arg(value_name = "FOLDER", default_value = ".")]
     pub(crate) folder: PathBuf,
-    /// First fetch the results of jobs that run on other hosts or in clusters
+    /// First open the repositories, and fetch the results of jobs on other hosts or in clusters
     #[arg(long)]
     pub(crate) refresh: bool,
     /// Stop expecting backups of this dataset or PVC, until it's saved again. Nothing is deleted

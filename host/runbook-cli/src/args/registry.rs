@@ -16,7 +16,7 @@ pub(crate) struct Registry {
     /// File with logins, as `docker login` and `podman login` write it [default: their own files]
     ///
     /// Credential helpers that it names are asked, too.
-    #[arg(long, value_name = "FILE", env = "REGISTRY_AUTH_FILE")]
+    #[arg(long, value_name = "FILE", env = "REGISTRY_AUTH_FILE", hide_env_values = true)]
     pub(crate) auth_file: Option<PathBuf>,
 }
 

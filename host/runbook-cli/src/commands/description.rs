@@ -39,7 +39,15 @@ pub(super) fn sentences(manifest: &Manifest, action: &Action) -> Vec<String> {
     });
     let former = manifest.former_names.iter().filter(|(_, former)| former.now == action.name);
     let former = former.map(|(name, _)| format!("Its former name `{}/{name}` still works.", manifest.name));
-    programs.chain(images).chain(issued).chain(wanted).chain(backups.into_iter().flatten()).chain(former).collect()
+    let replaced = action.replaced_by.iter().map(|it| format!("It's kept for old runbooks. New ones use `{it}`."));
+    replaced
+        .chain(programs)
+        .chain(images)
+        .chain(issued)
+        .chain(wanted)
+        .chain(backups.into_iter().flatten())
+        .chain(former)
+        .collect()
 }
 
 /// Returns the instructions for doing a step by hand as lines of shell, with their placeholders.

@@ -91,7 +91,7 @@ fn former_name_note(name: &str, former: &FormerName) -> String {
 fn overview(out: &mut impl Write, manifest: &Manifest) -> io::Result<()> {
     let (bold, dim) = (Styles::BOLD, Styles::DIM);
     writeln!(out, "{bold}{}{bold:#}  {dim}{}{dim:#}", manifest.name, safe(&manifest.summary))?;
-    for action in &manifest.actions {
+    for action in manifest.actions.iter().filter(|it| it.replaced_by.is_none()) {
         let name = format!("{}/{}", manifest.name, action.name);
         let lines = wrapped(&safe(&action.summary), WIDTH - 26);
         writeln!(out, "  {bold}{name:22}{bold:#}  {}", lines.join(&format!("\n{:26}", "")))?;

@@ -147,7 +147,7 @@ pub async fn ask_for_nights(
     };
     let save_at = time("When should it save?", "03:00")?;
     let prove_at =
-        scheme.proofs().first().map(|_| time("When should it prove the backup?", "sun 06:00")).transpose()?;
+        scheme.proofs().first().map(|_| time("When should it make a test restore?", "sun 06:00")).transpose()?;
     let Monitoring { ping, notify, .. } = ask_for_monitoring(frontend)?;
 
     let job = |file: &str, when, ping| ScheduleOptions {

@@ -95,7 +95,7 @@ fn begin(Head { name, description, machine, is_inline }: &Head<'_>, access: &Acc
         add(format!("env.{}", Value::from(name.as_str())), &input, name, source);
     }
     format!(
-        "{text}\n[rehearse]\nwhy_not = \"a throw-away machine can't reach this backup; the proof tries it out\"\n\n\
+        "{text}\n[rehearse]\nwhy_not = \"a throw-away machine can't reach this backup; its test restore tries it out\"\n\n\
          [defaults]\non = {}\n\n[defaults.with.\"foreign/*\"]\n{defaults}",
         Value::from(machine.id.as_str())
     )
