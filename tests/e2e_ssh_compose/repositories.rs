@@ -150,7 +150,7 @@ fn a_night_that_the_server_has_lost_is_not_written_again_from_the_cache() {
     let (docker, folder) = (start_photos(&house), &house.repository);
     house.exec("compose-save", &[]).ok();
     let power_cut = format!("find {folder} -type f -newer /run/night -exec truncate -s 0 {{}} +; exit 1");
-    let restic = format!("#!/bin/sh\ncase $* in backup*moment) {power_cut} ;; esac\nexec /usr/local/bin/restic \"$@\"");
+    let restic = format!("#!/bin/sh\ncase $* in backup*moment) {power_cut} ;; esac\nexec /usr/bin/restic \"$@\"");
     docker.sudo(&format!("touch /run/night; install /dev/stdin /usr/local/sbin/restic << 'END'\n{restic}\nEND"));
     house.exec("compose-save", &[]).code(1).stderr_has("the changes during the copy aren't saved");
     docker.sudo(&format!("find {folder} -type f -empty -print -delete | grep snapshots"));
