@@ -344,3 +344,23 @@ fn a_recovery_takes_what_has_gone_back() {
     house.exec("compose-host", &[]).ok();
     assert_eq!(state(&docker), old);
 }
+
+#[test]
+fn the_data_of_a_removed_stack_have_their_true_age_and_hide_no_later_copy() {
+    let house = House::new();
+    let (env, docker) = (&house.env, start_photos(&house));
+    docker.sudo("cp -r /srv/photos /srv/other; cd /srv/other; docker compose up -d");
+    house.exec("compose-save", &[]).ok();
+    docker.sudo("cd /srv/photos; docker compose down; rm compose.yaml; echo later | tee data/cat data/dog");
+    house.exec("compose-save", &[]).ok();
+    let plan = |what| env.run(&["restore", what, "--plan"]);
+    plan("/srv/photos/data/cat").ok().stderr_has("the last night with");
+    plan("/srv/other/data/cat").ok().nowhere("the last night with");
+
+    house.restic(&docker, "backup --host system_nas /srv");
+    plan("/srv/photos/data/cat").code(1).stderr_has("two backups have");
+    plan("/srv/other/data/cat").ok().nowhere("system_nas");
+    // This folder has no runbook for the system's backup, so it stops once that is chosen.
+    plan("/srv/photos/data/dog").code(2).stderr_has("system_nas:/srv/photos/data/dog from");
+    env.run(&["undo"]).ok().stderr_has("runbook undo RUN");
+}

@@ -74,7 +74,7 @@ life() {
   key=$(on nas 'cat /etc/ssh/ssh_host_ed25519_key.pub')
   destroy nas
   ANN=1001 install_machine new 4
-  expect 0 'recovered, saved and scheduled' person 'or none [] ' nas 'is it? [nas] ' ann@198.19.0.4 -- recover
+  expect 0 'recovered, saved and scheduled' person 'or none [] ' nas 'is it? [nas] ' 198.19.0.4 -- recover
   check new 4 "${all[@]}"
   restart new
   check new 4 "${all[@]}"

@@ -9,6 +9,7 @@ look_changed_since() {
   shift
   exists "$1" || { echo 0; return; }
   if [ -d "$1" ]; then find_in "$@" -- -type f -newerct "@$since" -printf .; else find "$1" -newerct "@$since" -printf .; fi > "$scratch.new"
+  [ ! -s "$1-wal" ] || find "$1-wal" -newerct "@$since" -printf . >> "$scratch.new"
   wc -c < "$scratch.new"
 }
 

@@ -10,7 +10,7 @@ use runbook_backup_core::browse::{Answer, Entry, Night, Query};
 use runbook_backup_core::claim::SUSPECT_TAG;
 use runbook_backup_core::coverage::SYSTEM;
 use runbook_backup_core::jobs::Job;
-use runbook_backup_core::paths::{file_name, literal, parent};
+use runbook_backup_core::paths::{file_name, is_in, literal, parent};
 use runbook_backup_core::repository::Repository;
 use runbook_backup_core::snapshots::{INCOMPLETE_TAG, QUIET_TAG, Snapshot, Snapshots};
 use runbook_backup_core::words::{list, size};
@@ -42,6 +42,8 @@ struct Found<'s> {
     item: Item,
     /// The path that is meant, which may be inside the item.
     path: String,
+    /// True if its stack was gone by the last night that is meant. The system's backup then takes its folders over.
+    has_left_docker: bool,
 }
 
 impl Found<'_> {
@@ -49,10 +51,31 @@ impl Found<'_> {
         format!("{}:{}{}", self.night.host, self.item.name, self.path.strip_prefix(&self.item.path).unwrap_or_default())
     }
 
+    /// Returns the time of its data, if they are those of a stack that was gone by that night.
+    fn as_of(&self) -> Option<&str> {
+        let catalog = &self.contents.catalog;
+        let place = each(catalog, "places").rfind(|it| is_in(&self.path, text(it, "/path")));
+        let is_own = |name: &Value| match self.item.kind {
+            ItemKind::Stack => *name == self.item.name,
+            ItemKind::Database => *name == self.item.stack,
+            _ => place.is_some_and(|it| each(it, "stacks").any(|it| it == name)),
+        };
+        let times = each(catalog, "stacks").filter(|it| is_own(&it["name"])).map(|it| it["as_of"].as_str());
+        times.collect::<Option<Vec<_>>>()?.into_iter().max()
+    }
+
+    /// Says when its data were saved.
+    fn time(&self) -> String {
+        self.as_of().map_or_else(|| self.night.said(), |it| format!("{it}, the last night with its stack"))
+    }
+
     fn has_files(&self) -> bool {
         !matches!(self.item.kind, ItemKind::Stack | ItemKind::Database)
     }
 }
+
+/// The copy that a backup offers for a restore, or a sentence about its absence.
+type Offer<'s> = Result<Found<'s>, String>;
 
 /// The nights of one backup, the oldest first.
 struct Series<'s> {
@@ -70,18 +93,19 @@ pub(crate) fn converge(Wanted { login, query: wanted }: Wanted) -> Result<Answer
     backups(&all).filter(|it| !it.has_tag(PART_TAG)).for_each(|it| by_name.entry(&it.host).or_default().push(it));
     let (only, what) = wanted.subject();
 
-    let mut answer = Answer::default();
+    let (mut answer, mut offers) = (Answer::default(), BTreeMap::<&str, Vec<Offer<'_>>>::new());
     let mut by_name = Vec::from_iter(by_name);
     by_name.retain(|(name, _)| only.is_none_or(|it| it == *name || name.strip_prefix(SYSTEM) == Some(it)));
     by_name.sort_by_key(|(name, _)| name.starts_with(SYSTEM));
     for (name, nights) in by_name {
         // The backup of a system leaves out what that of its containers has.
         let host = name.strip_prefix(SYSTEM);
-        if answer.recipes.iter().any(|it| Some(&*it.name) == host) {
+        let offers = offers.entry(host.unwrap_or(name)).or_default();
+        if offers.iter().flatten().any(|it| it.item.kind != ItemKind::Path || !it.has_left_docker) {
             continue;
         }
         let claim = nights.last().and_then(|it| claim_of(it));
-        let is_other_claim = claim.as_ref().is_some_and(|it| !runbook_backup_core::paths::is_in(what, it));
+        let is_other_claim = claim.as_ref().is_some_and(|it| !is_in(what, it));
         let is_whole = what.is_empty() || (what == name || Some(what) == host) && !wanted.restore && only.is_none();
         let series = Series { store: &store, all: &all, nights, what: if is_whole { "" } else { what } };
         if is_whole && wanted.night.is_empty() && !wanted.restore {
@@ -91,14 +115,29 @@ pub(crate) fn converge(Wanted { login, query: wanted }: Wanted) -> Result<Answer
         } else if is_other_claim && !is_whole {
             answer.notes.push(format!("there is the PVC {}", claim.unwrap_or_default()));
         } else {
-            series.answer(&wanted, &mut answer)?;
+            offers.extend(series.answer(&wanted, &mut answer)?);
+        }
+    }
+    for offers in offers.values() {
+        match &offers[..] {
+            // The later one may be only what the removal of the stack has left.
+            [Ok(one), Ok(other)] => fail!(
+                "two backups have {what}. Add the id of one:\n{:.8}  of Docker, from {}\n{:.8}  of the system, from {}",
+                one.night.id,
+                one.time(),
+                other.night.id,
+                other.time()
+            ),
+            [Ok(found), ..] | [_, Ok(found), ..] => answer.recipes.push(found.recipe(&wanted)?),
+            [Err(why), ..] => fail!("{why}"),
+            [] => {}
         }
     }
     Ok(answer)
 }
 
 impl<'s> Series<'s> {
-    fn answer(&self, wanted: &Query, answer: &mut Answer) -> Result<()> {
+    fn answer(&self, wanted: &Query, answer: &mut Answer) -> Result<Option<Offer<'s>>> {
         let (name, mut meant) = (&self.nights[0].host, Vec::new());
         for night in &self.nights {
             meant.extend(dates::is_meant(night, &wanted.night, time::now())?.then_some(*night));
@@ -106,12 +145,12 @@ impl<'s> Series<'s> {
         let Some(last) = meant.last() else {
             let times = list(self.nights.iter().rev().take(3).map(|it| dates::with_weekday(it)));
             answer.notes.push(format!("{name} has no backup of {}. Its last ones are of {times}", wanted.night));
-            return Ok(());
+            return Ok(None);
         };
         let contents = Contents::read(self.store, last)?;
         if self.what.is_empty() {
             list_night(last, &contents, answer);
-            return Ok(());
+            return Ok(None);
         }
         let names = list(
             contents
@@ -123,8 +162,7 @@ impl<'s> Series<'s> {
         // An item of a whole host that is suspect or has vanished is in its last good night.
         let mut records = contents.system["items"].as_object().into_iter().flatten().rev();
         let record = records.find(|(name, it)| {
-            let is_meant =
-                runbook_backup_core::paths::is_in(self.what, name) || name.ends_with(&format!("/{}", self.what));
+            let is_meant = is_in(self.what, name) || name.ends_with(&format!("/{}", self.what));
             is_meant && (it["suspect"].is_string() && !wanted.accept || contents.find(self.what).is_empty())
         });
         let good = record.filter(|_| wanted.restore).and_then(|(_, it)| self.all.find(it["good"].as_str()?));
@@ -134,38 +172,41 @@ impl<'s> Series<'s> {
         };
         let Some(found) = found else {
             answer.notes.push(format!("on {}, {name} had {names}", last.minute()));
-            return Ok(());
+            return Ok(None);
         };
         match (wanted.restore, wanted.night.is_empty()) {
-            (true, _) => answer.recipes.push(self.choose(found, &meant, wanted)?.recipe(wanted)?),
+            (true, _) => {
+                let has_left_docker = found.as_of().is_some();
+                return Ok(Some(self.choose(found, &meant, wanted)?.map(|it| Found { has_left_docker, ..it })));
+            }
             (false, true) => answer.nights.extend(self.history(&found)?),
             (false, false) => self.list_folder(&found, answer)?,
         }
-        Ok(())
+        Ok(None)
     }
 
     fn find(&self, night: &'s Snapshot, contents: Contents) -> Result<Option<Found<'s>>> {
         let mut all = contents.find(self.what);
         ensure!(all.len() < 2, "{} can mean {}: name one", self.what, list(all.iter().map(|it| &it.0.name)));
-        Ok(all.pop().map(|(item, path)| Found { night, contents, item, path }))
+        Ok(all.pop().map(|(item, path)| Found { night, contents, item, path, has_left_docker: false }))
     }
 
     /// Returns the last of the nights that has a good copy. `last` is the item in the very last one.
-    fn choose(&self, last: Found<'s>, meant: &[&'s Snapshot], wanted: &Query) -> Result<Found<'s>> {
+    fn choose(&self, last: Found<'s>, meant: &[&'s Snapshot], wanted: &Query) -> Result<Offer<'s>> {
         let is_suspect = last.night.has_tag(SUSPECT_TAG)
             && last.contents.system["profile"].is_null()
             && (last.contents.catalog.is_null() || !last.contents.suspects(&last.item, &last.path).is_empty());
         let is_good = wanted.accept || !is_suspect && !last.night.has_tag(INCOMPLETE_TAG);
         let is_part = last.path != last.item.path;
         if is_good && (!is_part || !self.nodes(&last)?.is_empty()) {
-            return Ok(last);
+            return Ok(Ok(last));
         }
         let versions = if is_part { Some(self.versions(&last)?) } else { None };
         let has_it = |night: &&&Snapshot| versions.as_ref().is_none_or(|all| all.contains_key(&*night.id));
         let what = self.what;
         if let Some(night) = meant.iter().filter(has_it).rfind(|it| wanted.accept || !it.may_lack_data()) {
             let found = self.find(night, Contents::read(self.store, night)?)?;
-            return found.context(format!(
+            return found.map(Ok).context(format!(
                 "the last good backup, of {}, doesn't have {what}: `--accept` takes a later one",
                 night.minute()
             ));
@@ -176,14 +217,21 @@ impl<'s> Series<'s> {
                 night.minute()
             );
         }
-        match self.nights.iter().rfind(has_it) {
-            Some(night) => {
-                fail!("that night doesn't have {what}. The last one that does is {} ({:.8})", night.minute(), night.id)
-            }
+        Ok(match self.nights.iter().rfind(has_it) {
+            Some(night) => Err(format!(
+                "that night doesn't have {what}. The last one that does is {} ({:.8})",
+                night.minute(),
+                night.id
+            )),
             // A file that was made during the backup is only among its changes, which can't be listed.
-            None if is_good && self.all.changes_during(last.night).is_some_and(|it| !it.has_tag(QUIET_TAG)) => Ok(last),
-            None => fail!("no night has {what}: `runbook snapshots FOLDER NIGHT` lists a folder"),
-        }
+            None if is_good
+                && last.as_of().is_none()
+                && self.all.changes_during(last.night).is_some_and(|it| !it.has_tag(QUIET_TAG)) =>
+            {
+                Ok(last)
+            }
+            None => Err(format!("no night has {what}: `runbook snapshots FOLDER NIGHT` lists a folder")),
+        })
     }
 
     /// Returns restic's descriptions of a path and of its entries.
@@ -191,11 +239,7 @@ impl<'s> Series<'s> {
         let (snapshot, path) = found.contents.stored(found.night, &found.path);
         let snapshot = self.all.find(&snapshot).context("a part of that night is gone")?;
         let [listed] = self.store.0.site.look_at([Job::of("look_entries", [&snapshot.id, &path])])?;
-        Ok(listed
-            .json::<Value>()?
-            .into_iter()
-            .filter(|it| runbook_backup_core::paths::is_in(text(it, "/path"), &path))
-            .collect())
+        Ok(listed.json::<Value>()?.into_iter().filter(|it| is_in(text(it, "/path"), &path)).collect())
     }
 
     /// Returns the size and the time of a file, by the id of each night that has it.

@@ -75,6 +75,9 @@ async fn update(of: &Path, args: &args::Schedule) -> Result<u8, ControllerError>
     if home::is_kept() {
         worst = worst.max(Box::pin(super::init::keep_home(&Scheme::of_inventory()?)).await?);
     }
+    if worst != exit_code::SUCCESS {
+        hint("not everything is updated: see above");
+    }
     Ok(worst)
 }
 

@@ -8,6 +8,8 @@ use runbook_model::exit_code;
 use crate::display::{Styles, Width, hint, next_commands, print, safe, status, wrapped_status};
 use crate::{args, frontend};
 
+const EARLIER: &str = "runbook runs lists earlier ones; runbook undo RUN undoes one of them";
+
 /// Undoes a run, and prints what was undone.
 pub(crate) async fn run(args: args::Undo) -> Result<u8, ControllerError> {
     let options = UndoOptions {
@@ -26,7 +28,7 @@ pub(crate) async fn run(args: args::Undo) -> Result<u8, ControllerError> {
         let what = if args.redo { "it has no undo to revert" } else { "nothing that it changed is left" };
         print(&format!("nothing to undo in the run {run}: {what}"));
         if args.run.is_none() {
-            hint("runbook runs lists earlier ones; runbook undo RUN undoes one of them");
+            hint(EARLIER);
         }
         return Ok(exit_code::SUCCESS);
     };
@@ -53,6 +55,10 @@ pub(crate) async fn run(args: args::Undo) -> Result<u8, ControllerError> {
         let bad = Styles::BAD;
         status(&format!("{bad}stuck:{bad:#} {why}"));
         hint(&format!("runbook next {run} shows what to do by hand, and which command continues"));
+    }
+    if word == "undone" && unwound.undone == 0 && args.run.is_none() {
+        hint(&format!("nothing has changed: the last run, {run}, had nothing to take back"));
+        hint(EARLIER);
     }
     if !args.json {
         for note in unwound.notes.iter().map(|note| format!("note: {}", safe(note))) {

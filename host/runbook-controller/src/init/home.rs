@@ -3,7 +3,7 @@
 //! Saved hosts can read and replace it. So it has no secrets, and is signed with a key that only this computer has.
 
 use std::collections::BTreeMap;
-use std::net::ToSocketAddrs as _;
+use std::net::{IpAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
@@ -59,6 +59,23 @@ pub(super) struct MachineLogin {
     pub(super) port: u16,
     pub(super) jump: Option<String>,
     pub(super) host_key: Option<String>,
+    /// Its addresses in the inventory, which may be aliases of SSH.
+    declared: Vec<String>,
+}
+
+impl MachineLogin {
+    fn is_unresolved(&self) -> bool {
+        self.jump.is_none() && self.address.parse::<IpAddr>().is_err()
+    }
+
+    /// Keeps what an earlier description knew, if the name doesn't resolve today, or the machine is off.
+    fn or(self, earlier: Option<Self>) -> Self {
+        match earlier.filter(|it| it.declared == self.declared) {
+            Some(it) if self.is_unresolved() && !it.is_unresolved() => it,
+            Some(it) if it.address == self.address => Self { host_key: self.host_key.or(it.host_key), ..self },
+            _ => self,
+        }
+    }
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -168,7 +185,10 @@ impl HomeDescription {
         Ok(())
     }
 
-    async fn add_machines(&mut self, session: &Session, frontend: &Frontend) {
+    async fn add_machines(&mut self, session: &Session, frontend: &Frontend) -> Result<(), ControllerError> {
+        let file = setup::folder_for(Path::new("."))?.join("home-machines.json");
+        let mut earlier: BTreeMap<String, MachineLogin> =
+            status_store::read(&file).map_err(ControllerError::internal)?.unwrap_or_default();
         let (inventory, reader) = (&session.inventory, TargetReader::of(session, frontend));
         for host in inventory.hosts.values().filter(|it| transport::uses_ssh(it)) {
             let Ok(ssh_config::Login { user, address: named, port, jumps, .. }) = ssh_config::login(host, inventory)
@@ -188,9 +208,14 @@ impl HomeDescription {
             let numbers = (named.as_str(), port).to_socket_addrs().into_iter().flatten();
             let address = numbers.min_by_key(|it| it.is_ipv6()).map_or_else(|| named.clone(), |it| it.ip().to_string());
             let jump = jumps.last().and_then(|it| access::host_with(it, inventory)).map(|it| it.name.clone());
-            self.machines.insert(host.name.clone(), MachineLogin { named, address, user, port, jump, host_key });
+            let login = MachineLogin { declared: host.addresses.clone(), named, address, user, port, jump, host_key };
+            if login.is_unresolved() {
+                frontend.hint(&format!("{} isn't found: give it its address and user in {INVENTORY_FILE}", host.name));
+            }
+            self.machines.insert(host.name.clone(), login.or(earlier.remove(&host.name)));
         }
         reader.close().await;
+        files::write(&file, json!(self.machines).to_string())
     }
 
     fn seal(&self, key: &PrivateKey) -> Result<String, ControllerError> {
@@ -240,7 +265,7 @@ pub async fn prepare_keeping(scheme: Scheme, frontend: &Frontend) -> Result<Opti
         session::prepare(&SessionRequest { file: scheme.save().into(), ..Default::default() }, frontend).await?;
     let mut home = HomeDescription { date: jiff::Timestamp::now().strftime("%F").to_string(), ..Default::default() };
     home.add_files()?;
-    home.add_machines(&session, frontend).await;
+    home.add_machines(&session, frontend).await?;
     for path in &home.left_out {
         frontend.hint(&format!(
             "the backup doesn't hold {}, which may have a secret, is too large, or doesn't load",
@@ -306,6 +331,25 @@ mod tests {
             ["compose-save", "compose-host", "cluster-save", "claims-restore", "k3s-restore", "microk8s-recover"]
         {
             assert!(!has_secret(crate::recoveries::Recovery::find(name).expect("it is shipped").text), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_machine_that_is_not_found_today_keeps_its_login() {
+        let login = |declared: &str, address: &str, key: Option<&str>| MachineLogin {
+            declared: vec![declared.into()],
+            address: address.into(),
+            host_key: key.map(Into::into),
+            ..Default::default()
+        };
+        for (declared, address, kept) in [
+            ("vault", "vault", ("192.0.2.1", Some("key"))),
+            ("vault", "192.0.2.1", ("192.0.2.1", Some("key"))),
+            ("vault", "192.0.2.2", ("192.0.2.2", None)),
+            ("attic", "attic", ("attic", None)),
+        ] {
+            let it = login(declared, address, None).or(Some(login("vault", "192.0.2.1", Some("key"))));
+            assert_eq!((&*it.address, it.host_key.as_deref()), kept);
         }
     }
 

@@ -10,7 +10,7 @@ use runbook_model::words::safe;
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
-use self::machines::{login_of, parse_login, pin_host_key};
+use self::machines::{login_of, parse_login, pin_host_key, user_of};
 use super::backups::{Nights, ask_for_monitoring, ask_until};
 use super::home::{self, HomeJob};
 use super::{Scheme, repositories, system};
@@ -161,9 +161,11 @@ impl RecoveryState {
                     true => format!("The new {name} needs a fresh Debian or Ubuntu with SSH and sudo."),
                     false => format!("{name} stays as it is, but its backup needs its USER@ADDRESS."),
                 };
+                let old_user = user_of(name, &keys);
                 keys.extend(ask_until(frontend, &format!("{intro}\nWhere is it? [{old}] "), |answer| {
                     parse_login(if answer.is_empty() { &old } else { answer })
                 })?);
+                keys.extend(user_of(name, &keys).or(old_user).map(|it| ("user".to_owned(), it.into())));
                 keys.remove("transport");
             }
             match pin_host_key(name, &mut keys, &[], frontend).await {

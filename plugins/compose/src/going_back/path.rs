@@ -152,8 +152,9 @@ impl Comparison<'_> {
         }
         summary.extend((!users.is_empty()).then(|| format!("; {} stopped meanwhile", list(&users))));
         let note = format!("what was restored, and all that was written there since, is now in {fetched}");
+        let saved = self.all.find(&pieces[0].stored.snapshot).map_or_else(|| self.night.said(), |it| it.said());
         Ok(Decision {
-            prepare: (format!("fetch {name} from {}", self.night.said()), fetch),
+            prepare: (format!("fetch {name} from {saved}"), fetch),
             replace: (summary, replace.and(release.clone())),
             undo: undo.and(release).then("say_note").arg(note),
             staying: Vec::new(),

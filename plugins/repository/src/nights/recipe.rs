@@ -14,7 +14,7 @@ impl Found<'_> {
         let Self { night, item, path, contents, .. } = self;
         let (id, is_whole) = (format!("{:.8}", night.id), *path == item.path);
         let mut recipe =
-            Recipe { name: night.host.clone(), what: self.address(), time: night.said(), id, ..Recipe::default() };
+            Recipe { name: night.host.clone(), what: self.address(), time: self.time(), id, ..Recipe::default() };
         let stamp = night.minute().replace(' ', "-").replace(':', "");
         let is_beside = wanted.beside || !wanted.to.is_empty();
         ensure!(

@@ -111,7 +111,7 @@ impl RepositoryReader {
             // The action's advice on logins is for a saved host.
             ControllerError::failed(why.rsplit("sets that up. ").next().unwrap_or_default())
                 .hint("for SFTP, `ssh USER@SERVER` has to work here without a question")
-                .hint("a folder on a server also opens with: runbook recover FOLDER --via USER@SERVER")
+                .hint("a folder on a server also opens with: runbook recover /WHOLE/PATH --via USER@SERVER")
         })
     }
 

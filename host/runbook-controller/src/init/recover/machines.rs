@@ -47,6 +47,13 @@ fn host(name: &str, keys: &Table) -> (String, Host) {
     (name.to_owned(), Host { name: name.to_owned(), addresses, user, port, jump, host_key, ..Host::default() })
 }
 
+/// Returns the user that a machine's keys or the SSH configuration name, unless that is this computer's.
+pub(super) fn user_of(name: &str, keys: &Table) -> Option<String> {
+    let inventory = Inventory { home: crate::dirs::home(), ..Inventory::default() };
+    let user = crate::ssh_config::login(&host(name, keys).1, &inventory).ok()?.user;
+    (keys.contains_key("user") || user != crate::ssh_config::local_user(inventory.home.as_ref()).user).then_some(user)
+}
+
 /// Shows the host key of a machine, and pins it if the user knows it. No login is tried before that.
 pub(super) async fn pin_host_key(
     name: &str,

@@ -59,7 +59,9 @@ fn reach(target: &str, evidence: &Evidence, verdict: &mut Verdict) -> Option<Fac
         let state = if verdict.is_recent(at, 2 * DAY) { FactState::Good } else { FactState::Unknown };
         return Some(Fact::new(state, format!("answered {ago}"), Some(at)));
     };
-    let recovery = evidence.runbooks.iter().find(|it| it.outline.recovers(target));
+    let recoveries = evidence.runbooks.iter().filter(|it| it.outline.recovers(target));
+    // That of the whole host includes the one of its containers.
+    let recovery = recoveries.min_by_key(|it| !it.file.ends_with("system-restore.toml"));
     let (advice, command) = match recovery {
         Some(recovery) => ("bring it back, or recover it", verdict.command("plan", &recovery.file)),
         None => ("bring it back, and check again", check),
