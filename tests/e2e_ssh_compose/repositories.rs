@@ -1,8 +1,11 @@
 //! Repositories in folders: damage, a full disk, and lost snapshots.
 
+use std::time::Duration;
+
 use runbook_tests::{DockerHost, LAB_REGISTRY, Outcome, tests_dir};
 
 use crate::house::{House, PASSWORD, wipe, words};
+use crate::lives::home::{CHECK, FIRST, Home, SAVE};
 
 pub(crate) const SUMS: &str = "cd /srv/photos/data; sha256sum *";
 
@@ -155,4 +158,19 @@ fn a_night_that_the_server_has_lost_is_not_written_again_from_the_cache() {
     house.exec("compose-save", &[]).code(1).stderr_has("the changes during the copy aren't saved");
     docker.sudo(&format!("find {folder} -type f -empty -print -delete | grep snapshots"));
     house.restic(&docker, "check --read-data");
+}
+
+#[test]
+fn the_night_after_a_power_cut_of_the_server_is_good_whenever_that_came() {
+    let mut home = Home::new(0, "keep = '2 daily'\nimages = 'none'");
+    home.sh("start notes; use notes 0");
+    home.init();
+    for (night, (start, delay)) in [(3, 0), (3, 250), (3, 500), (3, 900), (2, 700)].into_iter().enumerate() {
+        home.wait(24 * 60, "");
+        home.sh(&format!("use notes {}", night + 1));
+        home.cut_power("h2", start, Duration::from_millis(delay));
+        home.retry(SAVE);
+        home.job(CHECK, true);
+        home.restic(FIRST, "check --read-data");
+    }
 }
