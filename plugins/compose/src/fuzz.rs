@@ -35,7 +35,9 @@ fn is_read(data: &[u8]) -> bool {
 }
 
 #[cfg(fuzzing)]
-libfuzzer_sys::fuzz_target!(|data: &[u8]| _ = is_read(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    is_read(data);
+});
 
 #[test]
 fn the_corpus_breaks_no_promise() {
