@@ -154,6 +154,27 @@ fn from_each_format_of_home_assistant() {
 }
 
 #[test]
+fn the_test_restore_needs_each_tag_in_its_registry_and_an_answer_of_docker() {
+    let house = House::with_system(1, System::Debian12);
+    let nas = house.start_nas("h1");
+    nas.sudo(&format!(
+        "mkdir -p /srv/notes/data; cd /srv/notes; date > data/note
+        echo 'services: {{app: {{image: \"{LAB_REGISTRY}/busy:1\", volumes: [./data:/data]}}}}' > compose.yaml
+        docker compose up -d; tar -cf /mnt/backup/old-$(date +%F).tar /srv
+        docker tag {LAB_REGISTRY}/busy:1 {LAB_REGISTRY}/busy:gone"
+    ));
+    let test = || run(&house, &["exec", "--abandon", "old-prove.toml"]);
+    run(&house, &["inspect", "/mnt/backup", "--to", "nas"]).ok();
+    test().ok();
+
+    house.env.other(&["sed", "-i", "s/busy:1/busy:gone/", "old-prove.toml"]).ok();
+    test().code(1).stderr_has("can't pull");
+    nas.sudo("mv /run/docker.sock /run/away.sock");
+    test().code(1).stderr_has("Docker doesn't answer");
+    nas.sudo("mv /run/away.sock /run/docker.sock");
+}
+
+#[test]
 fn an_earlier_night_replaces_the_rows_too_and_the_test_restore_notices_what_a_recovery_would_miss() {
     let house = House::with_system(1, System::Debian12);
     let nas = house.start_nas("h1");

@@ -364,3 +364,18 @@ fn the_data_of_a_removed_stack_have_their_true_age_and_hide_no_later_copy() {
     plan("/srv/photos/data/dog").code(2).stderr_has("system_nas:/srv/photos/data/dog from");
     env.run(&["undo"]).ok().stderr_has("runbook undo RUN");
 }
+
+#[test]
+fn a_folder_names_its_parts_that_are_older_than_the_night() {
+    let house = House::new();
+    let docker = start_photos(&house);
+    docker.sudo("cd /srv; cp -r photos inner; mv inner photos; cd photos/inner; docker compose up -d");
+    house.exec("compose-save", &[]).ok();
+    let plan = |what| house.env.run(&["restore", what, "--plan"]).ok();
+    let says_older =
+        |what| Vec::from_iter(plan(what).stderr.split_whitespace()).join(" ").contains("but /srv/photos/inner");
+    assert!(!says_older("/srv/photos"));
+    docker.sudo("cd /srv/photos/inner; docker compose down; cd ..; rm -r inner");
+    house.exec("compose-save", &[]).ok();
+    assert!(says_older("/srv/photos") && !says_older("/srv/photos/data"));
+}

@@ -159,7 +159,7 @@ look_repository_room() {
 
 # Prints the empty indexes and snapshots of an SFTP repository.
 look_unflushed_files() {
-  on_storage "$(printf 'ls -ln %s\n' index snapshots)" > "$scratch"
+  on_storage "$(printf 'ls -ln %s\n' index snapshots)" > "$scratch" || return
   awk '/^-/ && $5 == "0" && $NF ~ /^[a-z]*\/[0-9a-f]*$/ { print $NF }' "$scratch"
 }
 

@@ -213,7 +213,11 @@ store_changes() {
   mkdir -p moment
   date > moment/time
   # Otherwise, restic would trust its cache, and refer to data that a power cut has taken.
-  case $RESTIC_REPOSITORY in sftp:*) [ -z "$(look_unflushed_files)" ] || fail "the repository's server has lost files" ;; esac
+  case $RESTIC_REPOSITORY in
+    sftp:*)
+      unflushed=$(look_unflushed_files) || set -- --no-cache "$@"
+      [ -z "$unflushed" ] || fail "the repository's server has lost files" ;;
+  esac
   # It's dated before its night, so that `restic restore latest` still finds the night.
   export TZ=UTC0
   when_unlocked restic backup --quiet "--time=$(date -r watched '+%F %T')" "$@" moment

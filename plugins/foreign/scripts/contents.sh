@@ -56,9 +56,10 @@ look_mount_sums() {
   for path; do sed 's/#.*//' "$copies$path" | grep -aoE '[^][ ,"]+:/[^/][^][ ,"]*|source:.*|include:|env_file:' | sort | cksum; done
 }
 
-# Prints the project, or else the name, of each running container that mounts something.
+# Prints the project, or else the name, of each running container that mounts something. `?` means unknown.
 look_running_stacks() {
-  docker ps --format '{{if .Mounts}}{{or (.Label "com.docker.compose.project") .Names}}{{end}}' || [ ! -S /run/docker.sock ]
+  ! command -v docker > /dev/null ||
+    docker ps --format '{{if .Mounts}}{{or (.Label "com.docker.compose.project") .Names}}{{end}}' || echo '?'
 }
 
 # find_unpullable IMAGE...: prints those that no registry has.
@@ -66,14 +67,21 @@ find_unpullable() {
   command -v docker > /dev/null || { echo "warning: without Docker here, nothing shows that the images can be pulled"; return; }
   for image; do
     ! timeout 60 docker manifest inspect -- "$image" > /dev/null || continue
-    # Only the daemon knows mirrors and plain registries. Pulling by digest leaves this host's tag alone.
-    pulled=$image name=${image##*/}
-    if digests=$(docker image inspect -f '{{range .RepoDigests}}{{println .}}{{end}}' -- "$image" 2> /dev/null); then
-      pulled=$(printf '%s\n' "$digests" | grep -F -m 1 -e "${name%%[:@]*}@") || :
-    fi
-    { [ -n "$pulled" ] && docker pull --quiet -- "$pulled" > /dev/null; } || echo "image $image"
+    # Only the daemon knows mirrors and plain registries. A pull would move a tag that this host uses.
+    if docker image inspect -- "$image" > /dev/null 2>&1; then
+      daemon_finds "$image"
+    else
+      docker pull --quiet -- "$image" > /dev/null
+    fi || echo "image $image"
   done
 }
+
+# daemon_finds IMAGE: has the daemon ask the registry. It would give up if the request's stream ended.
+daemon_finds() (
+  mkfifo "$private/request" && exec 3<> "$private/request" && rm "$private/request" || exit
+  printf 'GET /distribution/%s/json HTTP/1.0\r\n\r\n' "$1" >&3
+  timeout 60 docker system dial-stdio <&3 | grep -q '^HTTP/1.. 200 '
+)
 
 print_copy() { if [ -f "$copies$1" ]; then cat "$copies$1"; else print_file "$1"; fi 2> /dev/null; }
 

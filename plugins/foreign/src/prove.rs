@@ -193,7 +193,8 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Proven> {
         }
         ensure!(wanted.unanswered.is_empty(), "{}", crate::outline::unanswered(&wanted.unanswered));
         if !wanted.stacks.is_empty() {
-            let new = list(unsaved(&running(&bare)?, &BTreeSet::from_iter(wanted.stacks.clone())));
+            let running = running(&bare)?.context(DOCKER_IS_SILENT)?;
+            let new = list(unsaved(&running, &BTreeSet::from_iter(wanted.stacks.clone())));
             ensure!(
                 new.is_empty(),
                 "these run here, and wouldn't come back: {new}. Save them, and run `runbook inspect` again"
@@ -242,10 +243,13 @@ fn misfit(backup: &Backup<'_>, wanted: &Wanted, all: &[Series<'_>], chosen: &[&S
     Ok((!new.is_empty()).then(|| format!("it doesn't restore {}", list(new))))
 }
 
-/// Returns the projects and containers that run on the host with data.
-pub(crate) fn running(shell: &crate::shell::Shell<'_>) -> Result<Vec<String>> {
-    let names = shell.look(Job::new("look_running_stacks"))?;
-    Ok(names.lines().filter(|it| !it.is_empty() && !it.starts_with("runbook-")).map(str::to_owned).collect())
+pub(crate) const DOCKER_IS_SILENT: &str = "Docker doesn't answer, so it may have stacks that the backup lacks";
+
+/// Returns the projects and containers that run on the host with data, if Docker answers.
+pub(crate) fn running(shell: &crate::shell::Shell<'_>) -> Result<Option<Vec<String>>> {
+    let text = shell.look(Job::new("look_running_stacks"))?;
+    let names = text.lines().filter(|it| !it.is_empty() && !it.starts_with("runbook-"));
+    Ok(names.map(|it| (it != "?").then(|| it.to_owned())).collect())
 }
 
 /// Returns those of them that aren't known, if the host is the saved one.

@@ -44,6 +44,8 @@ struct Found<'s> {
     path: String,
     /// True if its stack was gone by the last night that is meant. The system's backup then takes its folders over.
     has_left_docker: bool,
+    /// Its parts that the night has only carried over from an earlier one, each with its time.
+    older: Vec<String>,
 }
 
 impl Found<'_> {
@@ -66,7 +68,11 @@ impl Found<'_> {
 
     /// Says when its data were saved.
     fn time(&self) -> String {
-        self.as_of().map_or_else(|| self.night.said(), |it| format!("{it}, the last night with its stack"))
+        match self.as_of() {
+            Some(time) => format!("{time}, the last night with its stack"),
+            None if self.older.is_empty() => self.night.said(),
+            None => format!("{}, but {}", self.night.said(), list(&self.older)),
+        }
     }
 
     fn has_files(&self) -> bool {
@@ -188,7 +194,13 @@ impl<'s> Series<'s> {
     fn find(&self, night: &'s Snapshot, contents: Contents) -> Result<Option<Found<'s>>> {
         let mut all = contents.find(self.what);
         ensure!(all.len() < 2, "{} can mean {}: name one", self.what, list(all.iter().map(|it| &it.0.name)));
-        Ok(all.pop().map(|(item, path)| Found { night, contents, item, path, has_left_docker: false }))
+        let Some((item, path)) = all.pop() else { return Ok(None) };
+        let previous = self.nights.iter().take_while(|it| it.id != night.id).last();
+        let older = contents.places_of(&item, &path).into_iter().filter_map(|place| {
+            let holder = self.all.find(Some(text(place, "/stored/snapshot")).filter(|it| !it.is_empty())?)?;
+            (holder.time <= previous?.time).then(|| format!("{} from {}", text(place, "/path"), holder.minute()))
+        });
+        Ok(Some(Found { night, older: older.collect(), contents, item, path, has_left_docker: false }))
     }
 
     /// Returns the last of the nights that has a good copy. `last` is the item in the very last one.

@@ -145,7 +145,7 @@ impl Comparison<'_> {
         }
         let release = if users.is_empty() { Job::default() } else { Job::new("release_containers") };
 
-        let (mut summary, mut outcome) = (format!("put it at {target}"), format!("it is at {target}"));
+        let (mut summary, mut outcome) = (format!("put it at {target}"), format!("the restored copy is at {target}"));
         if is_there {
             summary = format!("replace {name}, and set the present one aside; {}", self.newer(&[&target], &staying)?);
             outcome = format!("what was replaced is in {old}, and `runbook undo` puts it back");

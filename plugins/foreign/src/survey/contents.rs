@@ -98,7 +98,10 @@ impl<'a> Contents<'a> {
             self.dumps.extend(read_dumps(backup, index, series, !self.stacks.is_empty() || !self.records.is_empty())?);
         }
         if !self.stacks.is_empty() || !self.records.is_empty() {
-            self.running = crate::prove::running(&backup.shell)?;
+            match crate::prove::running(&backup.shell)? {
+                Some(running) => self.running = running,
+                None => warn!("{}", crate::prove::DOCKER_IS_SILENT),
+            }
         }
         Ok(self)
     }

@@ -3,7 +3,7 @@
 use runbook_backup_core::claim::ORIGIN_TAG;
 use runbook_backup_core::coverage::SYSTEM;
 use runbook_backup_core::jobs::Job;
-use runbook_backup_core::paths::{is_in, join, outermost, rebase};
+use runbook_backup_core::paths::{is_below, is_in, join, outermost, rebase};
 use runbook_backup_core::repository::data_folder;
 use runbook_backup_core::snapshots::{NUMBER_TAG, Snapshot};
 use runbook_backup_core::words::list;
@@ -144,6 +144,16 @@ impl Contents {
         let snapshot = Some(text(place, "/stored/snapshot")).filter(|it| !it.is_empty()).unwrap_or(&night.id);
         let stored = rebase(path, text(place, "/path"), text(place, "/stored/path"));
         (snapshot.to_owned(), if place["kind"] == "sqlite" { join(&stored, "dump") } else { stored })
+    }
+
+    /// Returns the places of a Docker host that a stack or a path is put together from.
+    pub(super) fn places_of(&self, item: &Item, path: &str) -> Vec<&Value> {
+        let places = || each(&self.catalog, "places");
+        if item.kind == ItemKind::Stack {
+            return places().filter(|it| each(it, "stacks").any(|it| *it == item.name)).collect();
+        }
+        let outer = places().rfind(|it| is_in(path, text(it, "/path")));
+        outer.into_iter().chain(places().filter(|it| is_below(text(it, "/path"), path))).collect()
     }
 
     /// Returns the names of the suspect records that an item has a part in.
