@@ -10,6 +10,7 @@ use runbook_tests::{
 
 use crate::forms::set_up;
 use crate::house::{House, PASSWORD};
+use crate::lives::home::{CHECK, FIRST, Home, SAVE};
 
 const SUDO_PASSWORD: &str = runbook_tests::PASSWORD;
 
@@ -116,4 +117,31 @@ fn one_command_leads_to_a_nightly_backup_that_comes_back_on_another_host() {
     env.at_a_terminal(&["exec", "compose-host.toml"], &passwords).ok();
     oracle.assert_whole(&new);
     assert_eq!(new.sh("cat /srv/web/html/late"), "after the evening");
+}
+
+#[test]
+fn setting_up_again_keeps_the_settings_of_the_jobs() {
+    let home = Home::new(0, "keep = '1 daily'\nimages = 'none'");
+    home.sh("start notes; use notes 0");
+    home.init();
+    home.sh("date > /srv/notes/data/film");
+    let schedule = r#"schedule compose-save.toml --exec --on pi --yes --store-secrets --at yearly --notify true --var exclude=["*film"] --var keep="#;
+    home.run(&Vec::from_iter(schedule.split(' '))).ok();
+    let units = || sh(home.pi(), "cat /etc/systemd/system/runbook-exec-compose-*.[st]*[er]");
+    (0..3).for_each(|_| drop(home.job(SAVE, true)));
+    let before = units();
+    // As after an update from 0.3.0, the check has no job yet.
+    sh(home.pi(), "systemctl disable --now runbook-exec-compose-save.timer; rm -r /etc/systemd/system/*-check.*");
+    let forget = format!("grep -rl --include 'job-*' {CHECK} {:?} | xargs rm", home.house.env.dir());
+    home.house.env.other(&["sh", "-c", &forget]).ok();
+
+    home.init();
+    assert_eq!(units(), before);
+    sh(home.pi(), "systemctl is-active runbook-exec-compose-save.timer");
+    home.job(SAVE, true);
+    home.job(CHECK, true);
+    assert_eq!(home.restic(FIRST, "snapshots --json --tag compose").matches("short_id").count(), 6);
+    assert!(
+        !home.restic(FIRST, "find film").contains("film") && home.restic(FIRST, "find app.log").contains("app.log")
+    );
 }

@@ -7,6 +7,7 @@ pub mod backups;
 mod discover;
 pub mod home;
 mod inspect;
+pub mod installed;
 pub mod recover;
 mod render;
 mod repositories;

@@ -50,6 +50,8 @@ pub struct ScheduleOptions {
     pub store_secrets: bool,
     /// The installed job that only gets new files, secrets and logins. Its units stay as they are.
     pub updates: Option<StoredJob>,
+    /// False to leave a timer on another host as it is, which the user may have switched off.
+    pub starts: bool,
 }
 
 impl ScheduleOptions {

@@ -7,8 +7,6 @@ use runbook_controller::error::ControllerError;
 use runbook_controller::init::backups::{self, Nights};
 use runbook_controller::init::{self, HostReport, Scheme, access, system};
 use runbook_controller::recoveries::{CopyEvent, Recovery};
-use runbook_controller::session::{self, SessionRequest};
-use runbook_controller::setup::Setup;
 use runbook_model::exit_code;
 
 use super::exec::run_part;
@@ -89,9 +87,7 @@ pub(super) fn heading(text: &str) {
 }
 
 async fn run_file(file: &str, vars: Vec<(String, String)>, verbose: bool) -> Result<u8, ControllerError> {
-    let request = SessionRequest { file: file.into(), vars, ..SessionRequest::default() };
-    run_part(Setup { session: session::prepare(&request, &frontend::plain()).await?, file: request.file }, verbose)
-        .await
+    run_part(init::installed::prepare_run(Path::new(file), vars, &frontend::plain()).await?, verbose).await
 }
 
 /// Lets the saved hosts log in to the servers of their repositories.
@@ -276,7 +272,8 @@ pub(super) async fn schedule_jobs(nights: Nights, programs: &[PathBuf]) -> Resul
     let mut trusted = BTreeSet::new();
     for (host, mut job) in nights {
         // The user is asked once for each machine.
-        job.store_secrets = trusted.contains(&host);
+        let is_stored_already = job.store_secrets;
+        job.store_secrets |= trusted.contains(&host);
         let (code, has_stored) = match &host {
             Some(host) => schedule::install(&job, host, programs).await?,
             None => (exit_code::SUCCESS, schedule::write(&job, None, true).await?),
@@ -284,7 +281,7 @@ pub(super) async fn schedule_jobs(nights: Nights, programs: &[PathBuf]) -> Resul
         if code != exit_code::SUCCESS {
             return Ok(code);
         }
-        trusted.extend(has_stored.then_some(host));
+        trusted.extend((has_stored && !is_stored_already).then_some(host));
     }
     Ok(exit_code::SUCCESS)
 }

@@ -34,7 +34,8 @@ pub(crate) async fn run(args: &args::Schedule) -> Result<u8, ControllerError> {
             .hint("write it as for systemd or cron: 04:00, \"mon..fri 04:00\", hourly, \"0 4 * * 0\"")
     })?;
     let (vars, exec, yes, store_secrets) = (args.vars.clone(), args.exec, args.yes, args.store_secrets);
-    let options = ScheduleOptions { file, vars, exec, yes, when, monitoring, store_secrets, updates: None };
+    let options =
+        ScheduleOptions { file, vars, exec, yes, when, monitoring, store_secrets, updates: None, starts: true };
     if !exec {
         status("This job only checks for drift, and saves nothing. --exec runs the runbook.");
     }

@@ -9,9 +9,10 @@ use std::path::{Path, PathBuf};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan as _};
 
-use super::Scheme;
 use super::access::prepare_logins;
+pub use super::installed::Nights;
 use super::repositories::{self, KEEPER, server_of};
+use super::{Scheme, installed};
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::monitoring::Monitoring;
@@ -88,9 +89,6 @@ pub fn ask_about_other_hosts(frontend: &Frontend) -> Result<(), ControllerError>
     Ok(())
 }
 
-/// The jobs that keep the backup going, each with its host, or `None` for this computer.
-pub type Nights = Vec<(Option<String>, ScheduleOptions)>;
-
 /// Asks where and when the jobs run, and who hears of them. Returns `None` if the user wants none. `programs` are
 /// those that can be installed.
 pub async fn ask_for_nights(
@@ -98,6 +96,13 @@ pub async fn ask_for_nights(
     programs: &[PathBuf],
     frontend: &Frontend,
 ) -> Result<Option<Nights>, ControllerError> {
+    let repository = [repositories::answer(scheme), repositories::address(scheme)];
+    let mut kept = installed::ask_to_keep(&scheme.jobs(), &repository, frontend)?;
+    let kept_job = |file: &str| kept.iter().find(|(_, job)| job.file.ends_with(file));
+    if scheme.jobs().iter().all(|file| kept_job(file).is_some()) {
+        return Ok(Some(kept));
+    }
+    let kept_save = kept_job(scheme.save());
     let programs = programs::with_architectures(programs)?;
     let session = prepare_logins(scheme, frontend).await?;
     let inventory = &session.inventory;
@@ -130,7 +135,8 @@ pub async fn ask_for_nights(
         }
     }
     let able = hosts.iter().zip(surveys).filter(|(_, survey)| survey.as_ref().is_ok_and(can_run));
-    let choices: Vec<&str> = able.map(|(host, _)| host.as_str()).chain([HERE, "none"]).collect();
+    let mut choices: Vec<&str> = able.map(|(host, _)| host.as_str()).chain([HERE, "none"]).collect();
+    choices.sort_by_key(|it| kept_save.is_none_or(|(host, _)| host.as_deref().unwrap_or(HERE) != *it));
 
     let question =
         format!("Which machine is on at night, and runs the jobs: {}? [{}] ", choices.join(", "), choices[0]);
@@ -145,10 +151,16 @@ pub async fn ask_for_nights(
         let parse = |answer: &str| ScheduleTime::parse(if answer.is_empty() { default } else { answer });
         ask_until(frontend, &format!("{question} [{default}] "), parse)
     };
-    let save_at = time("When should it save?", "03:00")?;
-    let prove_at =
-        scheme.proofs().first().map(|_| time("When should it make a test restore?", "sun 06:00")).transpose()?;
-    let Monitoring { ping, notify, .. } = ask_for_monitoring(frontend)?;
+    let save_at = kept_save.map_or_else(|| time("When should it save?", "03:00"), |(_, job)| Ok(job.when.clone()))?;
+    let new_proof = scheme.proofs().into_iter().find(|file| kept_job(file).is_none());
+    let prove_at = new_proof.map(|_| time("When should it make a test restore?", "sun 06:00")).transpose()?;
+    let Monitoring { ping, notify, .. } = match kept_save {
+        Some(_) => Monitoring {
+            notify: ask_for_address("Address of an ntfy topic, for failures of the new jobs?", frontend)?,
+            ..Monitoring::default()
+        },
+        None => ask_for_monitoring(frontend)?,
+    };
 
     let job = |file: &str, when, ping| ScheduleOptions {
         file: PathBuf::from(file),
@@ -160,6 +172,7 @@ pub async fn ask_for_nights(
         monitoring: Monitoring { ping, notify: notify.clone(), metrics: None },
         store_secrets: false,
         updates: None,
+        starts: true,
     };
     let host = (host != HERE).then(|| host.to_owned());
     let night = save_at.next(Timestamp::now(), &TimeZone::UTC, 1).first().map(|it| it.time()).unwrap_or_default();
@@ -179,18 +192,25 @@ pub async fn ask_for_nights(
     if let Some(file) = scheme.second_copy() {
         jobs.push((hosts_file::labelled(KEEPER).pop(), job(&file, later(120)?, None)));
     }
-    Ok(Some(jobs))
+    jobs.retain(|(_, job)| kept_job(&job.file.to_string_lossy()).is_none());
+    for (_, job) in &mut jobs {
+        job.vars = installed::inputs(&job.file)?;
+    }
+    kept.extend(jobs);
+    Ok(Some(kept))
+}
+
+fn ask_for_address(question: &str, frontend: &Frontend) -> Result<Option<String>, ControllerError> {
+    ask_until(frontend, &format!("{question} [none] "), |answer| match answer {
+        "" | "none" => Ok(None),
+        _ if notify::is_address(answer) => Ok(Some(answer.to_owned())),
+        _ => Err("it must begin with http:// or https://".to_owned()),
+    })
 }
 
 /// Asks who hears of the nights.
 pub(super) fn ask_for_monitoring(frontend: &Frontend) -> Result<Monitoring, ControllerError> {
-    let address = |question: &str| {
-        ask_until(frontend, &format!("{question} [none] "), |answer| match answer {
-            "" | "none" => Ok(None),
-            _ if notify::is_address(answer) => Ok(Some(answer.to_owned())),
-            _ => Err("it must begin with http:// or https://".to_owned()),
-        })
-    };
+    let address = |question| ask_for_address(question, frontend);
     let notify = address("Address of an ntfy topic, for messages about failures?")?;
     let ping = address("Address of a check in healthchecks or Uptime Kuma, which notices missed nights?")?;
     if notify.is_none() && ping.is_none() {

@@ -284,7 +284,17 @@ impl RecoveryState {
             let (file, vars, exec) = (file.clone(), vars.clone(), *exec);
             nights.push((
                 host.clone(),
-                ScheduleOptions { file, vars, exec, yes: exec, when, monitoring, store_secrets: false, updates: None },
+                ScheduleOptions {
+                    file,
+                    vars,
+                    exec,
+                    yes: exec,
+                    when,
+                    monitoring,
+                    store_secrets: false,
+                    updates: None,
+                    starts: true,
+                },
             ));
         }
         Ok(Some(nights))

@@ -150,7 +150,9 @@ pub(super) fn ask_for_copy(scheme: Scheme, inventory: &Inventory, frontend: &Fro
 }
 
 fn ask_for_address(scheme: Scheme, inventory: &Inventory, frontend: &Frontend) -> Result<String, ControllerError> {
-    let (saved, known, keepers) = (scheme.hosts(), address(scheme), hosts_file::labelled(KEEPER));
+    let of_job = super::installed::repository(scheme.save().as_ref())?;
+    let known = of_job.filter(|it| !hosts_file::repositories().contains_key(it)).or_else(|| address(scheme));
+    let (saved, keepers) = (scheme.hosts(), hosts_file::labelled(KEEPER));
     let is_node =
         |name: &String| scheme == Scheme::Hosts && Scheme::cluster_hosts().contains(name) && Scheme::has_outsiders();
     let others = inventory.hosts.values().filter(|it| transport::uses_ssh(it) && !saved.contains(&it.name));

@@ -146,6 +146,12 @@ impl Scheme {
         format!("{}repository-{task}.toml", if self == Self::Hosts { "" } else { "cluster-" })
     }
 
+    /// Returns all runbooks that get a job.
+    pub(super) fn jobs(self) -> Vec<String> {
+        let own = self.saves().into_iter().chain(self.proofs()).map(str::to_owned);
+        own.chain(self.check()).chain(self.second_copy()).collect()
+    }
+
     /// Writes one of those two runbooks. Each repository has its own, since a job has one name and one password.
     pub(super) fn write_upkeep(
         self,

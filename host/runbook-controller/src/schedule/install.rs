@@ -135,7 +135,7 @@ pub async fn prepare_install(
     installer.try_out(&wrapper, &main, options);
     let (name_of_runbook, program) = (&session.runbook.name, Path::new(&wrapper));
     let job = Job { name: name_of_runbook, program, file: &main, monitoring, environment: Vec::new(), is_root: true };
-    installer.start_timers(&job.units(options, session.runbook.job));
+    installer.start_timers(&job.units(options, session.runbook.job), options.starts.then(|| format!("{name}.timer")));
     if options.updates.is_none() && !service.is_empty() && service != job.service(options) {
         frontend.hint(&format!("this replaces the job {name} on {host}, which had other inputs or notifications"));
     }
@@ -352,7 +352,7 @@ impl Installer<'_> {
         self.builder.set("timeout", "30m".into());
     }
 
-    fn start_timers(&mut self, units: &[(String, String)]) {
+    fn start_timers(&mut self, units: &[(String, String)], main: Option<String>) {
         let mut written = Vec::new();
         for (name, text) in units {
             let id = name.rsplit('.').next().unwrap_or_default();
@@ -363,7 +363,8 @@ impl Installer<'_> {
             self.builder.step("reload", "core/command", self.host, reload);
             self.builder.set("after_change_of", written.into());
         }
-        for (name, _) in units.iter().filter(|(name, _)| name.ends_with(".timer")) {
+        let timers = units.iter().map(|(name, _)| name).filter(|name| name.ends_with(".timer"));
+        for name in BTreeSet::from_iter(timers.chain(&main)) {
             let with = [("name", name.as_str().into()), ("state", "started".into()), ("enabled", true.into())];
             self.builder.step("start_timer", "core/service", self.host, table(with));
         }

@@ -57,6 +57,7 @@ pub fn installed_jobs(of: &Path) -> Result<Vec<(UpdatePlace, ScheduleOptions)>, 
                 monitoring: Monitoring::default(),
                 store_secrets: stored_secrets(&job).is_some(),
                 updates: Some(job),
+                starts: false,
             };
             jobs.push((place, options));
         }

@@ -207,7 +207,9 @@ fn facts(
         format!("The repository {name} has only {free}: make room, or keep fewer backups."),
         None,
     );
-    facts.push(("size", fact(room, format!("{}; {free}", health.size.map_or("not measured".to_owned(), size)))));
+    let as_of = if health.checked.is_some() { " at the last check" } else { "" };
+    let used = health.size.map_or("not measured".to_owned(), |it| size(it) + as_of);
+    facts.push(("size", fact(room, format!("{used}; {free}"))));
 
     let repair = check.as_ref().map(|check| format!("{check} --var repair=true"));
     let soundness = state(health.is_damaged, format!("The repository {name} is damaged."), repair);
