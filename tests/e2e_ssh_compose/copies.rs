@@ -116,7 +116,7 @@ fn servers_with_logins_need_no_editor() {
         vault,
         &format!(
             "ip route flush default; mkdir -p /srv/s3/backup /srv/rest; htpasswd -cbB /srv/rest/.htpasswd annabelle hush-rest
-             systemd-run restic-rest-server --listen {address}:8001 --path /srv/rest
+             systemd-run -u rest restic-rest-server --listen {address}:8001 --path /srv/rest
              systemd-run -E HOME=/root -E MINIO_UPDATE=off -E MINIO_BROWSER=off -E MINIO_ROOT_USER=annabelle \
                -E MINIO_ROOT_PASSWORD=hush-minio minio server --address {address}:9000 /srv/s3"
         ),
@@ -145,6 +145,14 @@ fn servers_with_logins_need_no_editor() {
     );
     job(&house, "repository-copy", true);
     env.run(&["status", "--refresh", "--json"]).ok().stdout_has("a saved host: yes; the loss of the house: yes");
+
+    sh(house.lab.host("h2"), "systemctl disable runbook-exec-compose-save.timer");
+    let set_login =
+        |word| sh(vault, &format!("htpasswd -bB /srv/rest/.htpasswd annabelle {word}; systemctl restart rest"));
+    set_login("another");
+    let status = env.run(&["status", "--refresh", "--json"]).code(10);
+    status.stdout_has("stopped or disabled").stdout_has("401 Unauthorized").nowhere("repair=true");
+    set_login("hush-rest");
 
     let hosts = std::fs::read_to_string(env.work().join("hosts.toml")).expect("init has written it");
     for (bucket, key, complaint) in

@@ -42,6 +42,19 @@ fn house() -> House {
     house
 }
 
+/// Makes the host its own keeper, and returns the pull.
+fn keep_a_copy(house: &House) -> impl Fn(&[&str]) -> Outcome {
+    house.copy_recovery(&tests_dir().join("../runbooks"), "repository-copy");
+    house.env.write("hosts.toml", house.lab.inventory("h1", "nas").replace("\"docker\"", "\"docker\", \"keeper\""));
+    |more| {
+        with_yes(
+            house,
+            "repository-copy",
+            &[more, &["copy_repository=/mnt/backup/copy", "must_be_protected=false"]].concat(),
+        )
+    }
+}
+
 #[test]
 fn damage_is_repaired_from_the_originals_or_named_before_it_is_given_up() {
     let house = house();
@@ -103,10 +116,7 @@ fn a_full_disk_is_announced_and_retention_still_makes_room() {
 fn lost_snapshots_are_noticed_in_each_copy_and_two_histories_need_an_answer() {
     let house = house();
     let docker = start_photos(&house);
-    house.copy_recovery(&tests_dir().join("../runbooks"), "repository-copy");
-    house.env.write("hosts.toml", house.lab.inventory("h1", "nas").replace("\"docker\"", "\"docker\", \"keeper\""));
-    let pull =
-        |more: &[&str]| with_yes(&house, "repository-copy", &[more, &["copy_repository=/mnt/backup/copy"]].concat());
+    let pull = keep_a_copy(&house);
     let night = |name: &str| {
         docker.sudo(&format!("date > /srv/photos/data/{name}"));
         house.exec("compose-save", &[]).ok();
@@ -141,10 +151,56 @@ fn lost_snapshots_are_noticed_in_each_copy_and_two_histories_need_an_answer() {
     let saved = docker.sudo(SUMS);
     pull(&[]).code(1).stderr_has("has lost the last backups of nas");
     pull(&["repair=true"]).code(1).stderr_has("two histories");
+    // restic doesn't find the night whose number it's to change.
+    let restic = r#"#!/bin/sh\n[ $1 != tag ] || set -- $1 $2 $3 0123abcd\nexec /usr/bin/restic "$@"\n"#;
+    docker.sudo(&format!("printf '{restic}' | install /dev/stdin /usr/local/sbin/restic"));
+    pull(&["repair=true", "newest=first"]).code(1).stderr_has("0123abcd");
+    docker.sudo("rm /usr/local/sbin/restic");
     pull(&["repair=true", "newest=first"]).ok();
     wipe(&docker);
     house.env.run(&["exec", "compose-host.toml", "--var", "repository=/mnt/backup/copy"]).ok();
     assert_eq!(docker.sudo(SUMS), saved);
+}
+
+#[test]
+fn damage_to_an_older_night_is_not_taken_for_its_expiry() {
+    let house = house();
+    let (docker, pull) = (start_photos(&house), keep_a_copy(&house));
+    let check = |inputs: &[&str]| with_yes(&house, "repository-check", inputs);
+    let oldest = |host: &str| {
+        let id = format!(r#"snapshots --json --host {host} | grep -o '"id":"[0-9a-f]*' | sed -n '1s/.*"//p'"#);
+        format!("/mnt/backup/restic/snapshots/{}", house.restic(&docker, &id).trim())
+    };
+    let times = || house.restic(&docker, r#"snapshots --json -H nas -H nas._images | grep -o '"time":"[^"]*'"#);
+    docker.sudo("cd /mnt/backup; cp -a restic copy");
+    house.exec("compose-save", &[]).ok();
+    house.exec("compose-save", &["images=none"]).ok();
+    pull(&[]).ok();
+    let saved = times();
+    // A night that has come back has another id.
+    for (damage, host) in [("rm", "nas._images"), ("shred -x", "nas"), ("shred -x", "nas")] {
+        docker.sudo(&format!("{damage} {}", oldest(host)));
+        check(&[]).code(1).stderr_has("is damaged");
+        pull(&["copy_keep=1 daily"]).ok();
+        pull(&["repair=true"]).ok();
+        assert_eq!(times(), saved);
+    }
+    check(&[]).ok();
+
+    docker.sudo(&format!("rm {}", oldest("nas._images")));
+    check(&[]).code(1).stderr_has("a part of these nights is gone: nas of");
+    assert!(check(&["repair=true"]).ok().to_string().contains("stay incomplete"));
+    check(&[]).ok();
+}
+
+#[test]
+fn a_lock_full_of_zeros_blocks_no_night() {
+    let house = house();
+    let docker = start_photos(&house);
+    house.exec("compose-save", &[]).ok();
+    docker.sudo(&format!("head -c 147 /dev/zero > {}/locks/{}", house.repository, "ab".repeat(32)));
+    house.exec("compose-save", &[]).ok();
+    house.restic(&docker, "check");
 }
 
 #[test]

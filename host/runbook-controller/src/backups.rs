@@ -5,7 +5,7 @@ mod listing;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use runbook_language::plan::{Repository, Uses, is_repository_input};
+use runbook_language::plan::{InputType, Repository, Runbook, Uses, is_repository_input};
 use runbook_model::delta::sha256;
 use runbook_model::event::{StepOutcome, Verb};
 use runbook_model::manifest::Action;
@@ -22,6 +22,12 @@ use crate::steps::walk;
 use crate::{clock, run_folders, status};
 
 pub use listing::{BackupEntry, BackupListing, BackupQuery, ListedNight, Recipe};
+
+/// Returns the inputs with which a runbook removes no old backups.
+pub(crate) fn keep_all(runbook: &Runbook) -> impl Iterator<Item = (String, String)> {
+    let retention = runbook.inputs.iter().filter(|it| matches!(&*it.name, "keep" | "copy_keep"));
+    retention.map(|it| (it.name.clone(), if it.kind == InputType::String { "" } else { "0" }.to_owned()))
+}
 
 /// A runbook that saves, or in a folder without one, that restores.
 struct BackupRunbook {
@@ -267,10 +273,9 @@ impl Backups {
             self.runbooks.iter().enumerate().filter(|(at, it)| it.saves && is_meant(*at))
         {
             let (loaded, mut values) = (load::load(file, FileCheck::Exists, frontend)?, values.clone());
-            let wishes =
-                answers.clone().map(|(name, words)| (*name, json!(words).to_string())).chain([("keep", String::new())]);
+            let wishes = answers.clone().map(|(name, words)| (*name, json!(words).to_string()));
             let known = wishes.filter(|(name, _)| loaded.runbook.inputs.iter().any(|it| it.name == *name));
-            values.given.extend(known.map(|(name, value)| (name.to_owned(), value)));
+            values.given.extend(known.map(|(name, value)| (name.to_owned(), value)).chain(keep_all(&loaded.runbook)));
             let session = session::prepare_loaded(loaded, &values, StepSelection::default(), file, frontend).await?;
             runs.push(Setup {
                 session: origin.iter().fold(session, |session, it| session.only_on(&it.1)),

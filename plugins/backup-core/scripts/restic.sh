@@ -106,6 +106,7 @@ create_repository() {
 when_unlocked() {
   for _ in $(seq 60); do
     if "$@" > /dev/null 2> "$scratch.said"; then return 0; fi
+    ! remove_invalid_lock || continue
     grep -q 'already locked' "$scratch.said" || break
     progress "waiting: the repository is locked"
     restic unlock > /dev/null 2>&1 || : # This only removes locks of processes that are gone.
@@ -113,6 +114,12 @@ when_unlocked() {
   done
   fail "$(grep . "$scratch.said" || echo 'restic got no answer in time')"
 }
+
+# A power cut can leave a lock full of zeros. It never expires, and `restic unlock` passes over it.
+remove_invalid_lock() (
+  lock=$(sed -n 's|.*invalid lock file.*lock/\([0-9a-f]*\).*|\1|p' "$scratch.said")
+  [ -n "$lock" ] && lock=$(read_repository list locks | grep "^$lock") && on_storage rm "locks/$lock" > /dev/null
+)
 
 wait_for_repository() { when_unlocked restic cat config; }
 
@@ -208,7 +215,7 @@ back_up() {
   # The scan only tells the time that is left. It's asked to be left out where it's a large part of the work.
   [ "$1" != --no-scan ] || restic backup --help | grep -q -e --no-scan || shift
   with_progress restic backup --json "$@"
-  if [ "$code" != 0 ] && grep -q 'already locked' "$scratch.said"; then
+  if [ "$code" != 0 ] && grep -qE 'already locked|invalid lock file' "$scratch.said"; then
     wait_for_repository
     with_progress restic backup --json "$@"
   fi

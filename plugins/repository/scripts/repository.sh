@@ -97,7 +97,11 @@ copy_snapshots() {
   remember_repository
 }
 
-change_tags() { when_unlocked restic tag "$@"; }
+# restic passes over a snapshot that it can't read or write, and still succeeds.
+change_tags() {
+  when_unlocked restic tag "$@"
+  ! grep -qi ignoring "$scratch.said" || fail "$(cat "$scratch.said")"
+}
 
 # Lists the ids of all snapshots, whether they can be read or not.
 look_snapshot_files() { read_repository list snapshots; }

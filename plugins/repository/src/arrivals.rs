@@ -9,7 +9,7 @@ use runbook_backup_core::retention::{Moment, Policy};
 use runbook_backup_core::snapshots::{CHANGES_TAG, NUMBER_TAG, Snapshot, Snapshots};
 use runbook_backup_core::time;
 
-use crate::store::{COPY, backups, contents, record, short_id};
+use crate::store::{COPY, backups, contents, lost_parts, record, short_id};
 
 /// The starts of the record's tags: `pull=NUMBER:TIME` and `seen=ID:FIRST:LAST`.
 const PULL: &str = "pull=";
@@ -49,11 +49,21 @@ impl Arrivals {
         self.seen.iter().filter(|(id, (_, last))| *last == self.last_pull().0 && !present.contains(id.as_str())).count()
     }
 
-    /// Returns the tags of the record after a pull.
-    pub(crate) fn after_pull(mut self, first: &Snapshots, copy: &Snapshots, now: i64) -> Vec<String> {
+    /// Returns the tags of the record after a pull. What the first repository lacks through damage counts as still
+    /// there: the parts of its nights, and all of the last pull if it `has_unreadable` snapshots.
+    pub(crate) fn after_pull(
+        mut self,
+        first: &Snapshots,
+        has_unreadable: bool,
+        copy: &Snapshots,
+        now: i64,
+    ) -> Vec<String> {
+        let parts = lost_parts(first);
+        let is_owed = |it: &&Snapshot| has_unreadable && self.is_current(it) || parts.iter().any(|id| it.is(id));
+        let current = Vec::from_iter(contents(first).chain(contents(copy).filter(is_owed)));
         let (number, present) = (self.last_pull().0 + 1, BTreeSet::from_iter(contents(copy).map(short_id)));
         self.pulls.insert(number, now);
-        contents(first).for_each(|it| self.seen.entry(short_id(it).to_owned()).or_insert((number, 0)).1 = number);
+        current.iter().for_each(|it| self.seen.entry(short_id(it).to_owned()).or_insert((number, 0)).1 = number);
         self.seen.retain(|id, _| present.contains(id.as_str()));
         let oldest = self.seen.values().map(|(first, _)| *first).min().unwrap_or(number);
         let pulls = self.pulls.range(oldest..).map(|(number, time)| format!("{PULL}{number}:{time}"));
@@ -131,7 +141,7 @@ mod tests {
     fn pull(copy: &mut Snapshots, first: Vec<Snapshot>, day: i64) -> Vec<u64> {
         let first = Snapshots(first);
         copy.0.extend(missing(&first, copy).into_iter().cloned());
-        let tags = Arrivals::of(copy).after_pull(&first, copy, day * DAY);
+        let tags = Arrivals::of(copy).after_pull(&first, false, copy, day * DAY);
         copy.0.retain(|it| it.host != COPY);
         copy.0.push(Snapshot { tags, host: COPY.to_owned(), ..Snapshot::default() });
         let before = copy.clone();

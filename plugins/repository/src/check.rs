@@ -1,5 +1,7 @@
 //! `look` and `check`: the state of a repository, and the reading of its data, one part after the other.
 
+use std::collections::BTreeSet;
+
 use runbook_backup_core::jobs::Job;
 use runbook_backup_core::repository::{LEAST_ROOM, data_folder, restic_error};
 use runbook_backup_core::snapshots::{Snapshot, Snapshots, TOTALS_TAG};
@@ -8,7 +10,7 @@ use runbook_sdk::prelude::*;
 
 use crate::arrivals::Arrivals;
 use crate::protection::{self, KEY, PROTECTED};
-use crate::store::{AT, CHECK, COPY, Login, Store, backups, record, short_id};
+use crate::store::{AT, CHECK, COPY, Login, Store, backups, lost_parts, nights_with, record, short_id};
 
 /// The size up to which each check reads all data.
 const SMALL: u64 = 1_000_000_000;
@@ -17,6 +19,9 @@ const SMALL: u64 = 1_000_000_000;
 const PART: &str = "part=";
 const SIZE: &str = "size=";
 const DAMAGED: &str = "damaged";
+
+/// The start of the tag for a part of a night that a repair has found in neither copy.
+const GONE: &str = "gone=";
 
 const REMEDY: &str = "To repair it, run this runbook with `--var repair=true`";
 
@@ -120,9 +125,16 @@ pub(crate) fn check(Wanted { login, parts }: Wanted) -> Result<Health> {
         tags.extend(bytes.map(|bytes| format!("{SIZE}{bytes}")));
         // A damaged part is read again, so that the next check can't pass by looking elsewhere.
         tags.push(format!("{PART}{}", if ended.code == 0 { part } else { last }));
-        if ended.code != 0 {
+        let is_known = |id: &String| earlier.is_some_and(|it| it.values(GONE).any(|known| known == id));
+        let (known, lost): (BTreeSet<_>, BTreeSet<_>) = lost_parts(&all).into_iter().partition(is_known);
+        tags.extend(known.iter().map(|id| format!("{GONE}{id}")));
+        let mut damage = Vec::from_iter((ended.code != 0).then(|| ended.lines.join("\n")));
+        damage.extend(
+            (!lost.is_empty()).then(|| format!("a part of these nights is gone: {}", nights_with(&all, &lost))),
+        );
+        if !damage.is_empty() {
             tags.push(DAMAGED.to_owned());
-            faults.push(format!("the repository is damaged: {}\n{REMEDY}", ended.lines.join("\n")));
+            faults.push(format!("the repository is damaged: {}\n{REMEDY}", damage.join("\n")));
         }
         match store.record(&all, CHECK, tags) {
             Err(error) if error.kind() == Kind::Failed => faults.push(error.message().to_owned()),
@@ -140,9 +152,10 @@ pub(crate) fn check(Wanted { login, parts }: Wanted) -> Result<Health> {
     Ok(Health { checked: runbook_backup_core::time::now().try_into().ok(), is_damaged: false, ..health })
 }
 
-/// Records the result of a repair, which has read all data.
-pub(crate) fn record_repair(store: &Store<'_>, all: &Snapshots, is_sound: bool) -> Result<()> {
+/// Records the result of a repair, which has read all data. Checks no longer miss the parts that are `gone`.
+pub(crate) fn record_repair(store: &Store<'_>, all: &Snapshots, gone: &BTreeSet<String>, is_sound: bool) -> Result<()> {
     let earlier = record(all, CHECK).into_iter().flat_map(|it: &Snapshot| &it.tags);
     let lasting = earlier.filter(|tag| [PART, SIZE, KEY].iter().any(|start| tag.starts_with(start))).cloned();
-    store.record(all, CHECK, lasting.chain((!is_sound).then(|| DAMAGED.to_owned())).collect())
+    let gone = gone.iter().map(|id| format!("{GONE}{id}"));
+    store.record(all, CHECK, lasting.chain(gone).chain((!is_sound).then(|| DAMAGED.to_owned())).collect())
 }

@@ -50,6 +50,12 @@ pub(crate) fn copy(Pull { login, other, reader, accept, must_be_protected }: Pul
     let first =
         first.context(format!("the first repository is gone: is its disk mounted? {REFILL} `--var create=true`"))?;
     ensure!(backups(&first).next().is_some(), "the first repository has no backup. {REFILL}");
+    let has_unreadable = !source.unreadable(&first)?.is_empty();
+    if has_unreadable {
+        warn!(
+            "the first repository has snapshots that can't be read, so the copy keeps all of its last pull. {REFILL}"
+        );
+    }
     let before = target.list_if_any().context("the second copy")?;
     let mut job = if before.is_none() { create_job(&target) } else { Job::default() };
     let before = before.unwrap_or_default();
@@ -95,7 +101,7 @@ pub(crate) fn copy(Pull { login, other, reader, accept, must_be_protected }: Pul
         count(lacking, "snapshot")
     );
     let protection = protection::test(&login, &target, record(&first, CHECK), &reader)?;
-    let mut tags = arrivals.after_pull(&first, &after, time::now());
+    let mut tags = arrivals.after_pull(&first, has_unreadable, &after, time::now());
     tags.extend((protection == Protection::Tested).then(|| PROTECTED.to_owned()));
     target.record(&after, COPY, tags)?;
     match protection {

@@ -12,7 +12,7 @@ use runbook_sdk::prelude::*;
 use crate::arrivals::{Arrivals, is_night, missing};
 use crate::check::record_repair;
 use crate::damage::{Damage, code};
-use crate::store::{self, COPY, KIT, Login, OtherCopy, REPAIR, Store, backups, record};
+use crate::store::{self, COPY, KIT, Login, OtherCopy, REPAIR, Store, backups, lost_parts, nights_with, record};
 
 const CONSEQUENCE: &str = "The damaged files and snapshots that the repair has named are removed.";
 
@@ -56,11 +56,13 @@ pub(crate) fn repair(Repair { login, other, originals, create, newest }: Repair)
         "if its `config` or `keys` are damaged, move the repository aside, and repeat this with `--var create=true`";
     let listed = if spare.0.is_empty() { store.list_if_any() } else { store.list_if_any().context(advice) };
     if let Some(all) = listed? {
-        let files = store.0.site.lines(Job::new("look_snapshot_files"))?;
-        // A snapshot that has arrived meanwhile isn't damaged.
-        let readable = BTreeSet::from_iter(all.0.into_iter().chain(store.list()?.0).map(|it| it.id));
-        for id in files.iter().filter(|id| !readable.contains(*id)) {
-            warn!("the snapshot {id:.8} can't be read, and is renamed to damaged-snapshot-{id}");
+        let unreadable = store.unreadable(&all)?;
+        if let Some(why) = trouble.as_ref().filter(|_| !unreadable.is_empty() || !lost_parts(&all).is_empty()) {
+            fail!("some snapshots are damaged or gone, and the other copy doesn't open: {why}");
+        }
+        for id in &unreadable {
+            let loss = if spare.find(id).is_some() { "" } else { ". Unless another copy has it, it's lost" };
+            warn!("the snapshot {id:.8} can't be read, and is renamed to damaged-snapshot-{id}{loss}");
             job.add("set_snapshot_aside", [id]);
         }
     } else {
@@ -84,12 +86,16 @@ pub(crate) fn repair(Repair { login, other, originals, create, newest }: Repair)
         fill_gaps(&fed, &spare, originals)?;
     }
     let all = refill(&fed, &spare, &newest)?;
+    let gone = BTreeSet::from_iter(lost_parts(&all).into_iter().filter(|id| spare.find(id).is_none()));
+    if !gone.is_empty() {
+        warn!("these nights stay incomplete, since no copy has one of their parts: {}", nights_with(&all, &gone));
+    }
     if found.is_empty() {
-        return record_repair(&store, &all, true);
+        return record_repair(&store, &all, &gone, true);
     }
     let damage = Damage::find(&store, &all)?;
     if !damage.is_empty() {
-        record_repair(&store, &all, false)?;
+        record_repair(&store, &all, &gone, false)?;
         let lines = Vec::from_iter(damage.iter().map(Damage::describe)).join("\n");
         if let Some(why) = trouble {
             fail!("some data are still missing, and the other copy doesn't open: {why}\n{lines}");
@@ -103,7 +109,7 @@ pub(crate) fn repair(Repair { login, other, originals, create, newest }: Repair)
     let Some(ended) = store.attempt("read all data again", Job::of("check_data", ["--read-data"]))? else {
         return Ok(());
     };
-    record_repair(&store, &all, ended.code == 0)?;
+    record_repair(&store, &all, &gone, ended.code == 0)?;
     ensure!(ended.code == 0, "the repository is still damaged, so its disk may be failing: {}", restic_error(&ended));
     Ok(())
 }

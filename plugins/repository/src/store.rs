@@ -1,10 +1,11 @@
 //! Opens repositories, and keeps the plugin's records in them. A record is a tiny snapshot whose tags have the facts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_backup_core::jobs::{Ended, Job, Kit, RESTIC_SCRIPT, Site};
 use runbook_backup_core::repository::{Key, Repository, restic_error};
 use runbook_backup_core::snapshots::{Snapshot, Snapshots};
+use runbook_backup_core::words::list;
 use runbook_backup_core::{proof, time};
 use runbook_sdk::prelude::*;
 
@@ -84,6 +85,17 @@ impl Store<'_> {
         self.0.snapshots_if_any(&self.listing()?)
     }
 
+    /// Returns the ids of the damaged snapshots, which restic has left out of the list `all`.
+    pub(crate) fn unreadable(&self, all: &Snapshots) -> Result<Vec<String>> {
+        let mut ids = BTreeSet::from_iter(self.0.site.lines(Job::new("look_snapshot_files"))?);
+        all.0.iter().for_each(|it| _ = ids.remove(&it.id));
+        if !ids.is_empty() {
+            // They may have arrived meanwhile.
+            self.list()?.0.iter().for_each(|it| _ = ids.remove(&it.id));
+        }
+        Ok(Vec::from_iter(ids))
+    }
+
     /// Returns the same repository, with another one as the source of copies. restic has one set of variables for both.
     pub(crate) fn fed_by(&self, source: &Self) -> Self {
         let (mut both, Key { repository, password, mut env, .. }) = (self.0.clone(), source.0.key.clone());
@@ -140,6 +152,19 @@ pub(crate) fn contents(all: &Snapshots) -> impl Iterator<Item = &Snapshot> {
 /// Returns the snapshots that have data.
 pub(crate) fn backups(all: &Snapshots) -> impl Iterator<Item = &Snapshot> {
     contents(all).filter(|it| !it.has_tag(proof::TAG))
+}
+
+/// Returns the short ids of the snapshots that nights need, and that are gone. restic knows nothing of that need.
+pub(crate) fn lost_parts(all: &Snapshots) -> BTreeSet<String> {
+    let mut needed = BTreeSet::from_iter(backups(all).filter_map(Snapshot::needs).flatten());
+    needed.retain(|id| all.find(id).is_none());
+    needed
+}
+
+/// Names the nights that need one of these parts.
+pub(crate) fn nights_with(all: &Snapshots, parts: &BTreeSet<String>) -> String {
+    let nights = backups(all).filter(|it| it.needs().is_some_and(|own| !own.is_disjoint(parts)));
+    list(nights.map(|it| format!("{} of {}", it.host, it.minute())))
 }
 
 /// Returns the beginning of a snapshot's first id, which it has in each copy.

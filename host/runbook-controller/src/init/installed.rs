@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use runbook_language::plan::{InputType, is_repository_input};
+use runbook_language::plan::is_repository_input;
 
+use crate::backups::keep_all;
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::inputs::InputValues;
@@ -35,10 +36,7 @@ pub async fn prepare_run(
     frontend: &Frontend,
 ) -> Result<Setup, ControllerError> {
     let loaded = load::load(file, FileCheck::Exists, frontend)?;
-    let retention = loaded.runbook.inputs.iter().filter(|it| matches!(&*it.name, "keep" | "copy_keep"));
-    let keep_all =
-        retention.map(|it| (it.name.clone(), if it.kind == InputType::String { "" } else { "0" }.to_owned()));
-    let given = inputs(file)?.into_iter().chain(vars).chain(keep_all).collect();
+    let given = inputs(file)?.into_iter().chain(vars).chain(keep_all(&loaded.runbook)).collect();
     let values = InputValues { given, ..InputValues::default() };
     let session = session::prepare_loaded(loaded, &values, StepSelection::default(), file, frontend).await?;
     Ok(Setup { session, file: file.into() })

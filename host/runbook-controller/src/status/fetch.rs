@@ -27,7 +27,7 @@ wrapper=$1 timer=$2 file=$3 limit=$4 as_root=
 [ "$(id -u)" = 0 ] || as_root="sudo -n"
 $as_root true || exit
 $as_root test -x "$wrapper" || { echo removed; exit; }
-if systemctl is-active --quiet "$timer"; then echo active; else echo stopped; fi
+if systemctl is-active --quiet "$timer" && [ "$(systemctl is-enabled "$timer")" != disabled ]; then echo active; else echo stopped; fi
 $as_root "$wrapper" status --export "$file" | head -c "$limit"
 "#;
 
@@ -119,7 +119,7 @@ async fn from_host(
     } else {
         into.results = serde_json::from_str::<JobResults>(results)
             .map_err(|error| format!("its answer isn't understood ({error}): {}", output.stderr.lossy().trim()))?;
-        into.stopped = (state != "active").then(|| "its timer is stopped".to_owned());
+        into.stopped = (state != "active").then(|| "its timer is stopped or disabled".to_owned());
         let runs = &into.results.runs;
         let first = runs.iter().map(|run| run.started).min().filter(|_| runs.len() >= MAX_RUNS);
         into.covered = vec![(first.unwrap_or(0), into.tried_at)];

@@ -178,7 +178,7 @@ impl Comparison<'_> {
         }
         let elsewhere = stack.images.iter().filter(|it| it.stored.is_none() && exact(&self.docker, it).is_none());
         let lost = list(without_registry(self.site, elsewhere.collect())?.iter().map(|it| &it.name));
-        ensure!(lost.is_empty(), "neither the backup nor a registry has that night's image of {lost}. {other}");
+        ensure!(lost.is_empty(), "neither that night nor a registry has its image of {lost}. {other}");
         if !stack.containers.iter().any(|it| it.runs) {
             warn!("{name} didn't run on that night, so it won't be started");
         }
