@@ -199,3 +199,34 @@ old_disk() {
   check new 4 "${all[@]}"
   [ "$(disk_state)" = "$before" ] || die 'the old disk was written to'
 }
+
+# first_evening DEB: the tutorial and the README's first table, with the package on a bare laptop.
+first_evening() {
+  local page=/srv/stacks/web/html/index.html command
+  build_home trixie stack
+  install_machine laptop 9
+  on laptop 'cat > /tmp/runbook.deb; apt-get install -y /tmp/runbook.deb; install -d -o ann ~ann/home /media/stick' < "$1"
+  tar -C "$LAB/home" -c .ssh | on laptop 'tar -C ~ann -x; chown -R ann ~ann'
+  RUNBOOK=$LAB/runbook
+  printf '#!/bin/sh\nexec nsenter -t %s -m -n -p -u -r -S 1000 -G 1000 env -C /home/ann/home %s runbook "$@"\n' \
+    "$(first_process laptop)" '-u XDG_CACHE_HOME HOME=/home/ann USER=ann' | install /dev/stdin "$RUNBOOK"
+  expect 0 'saved, proven and scheduled' person '[nas vault]: ' '' '[later] ' save 'here, none? [nas] ' vault -- init
+  expect 0 '' on vault 'systemctl start runbook-exec-compose-save || ! journalctl -u runbook-exec-compose-save'
+  expect 0 'All is well.' rb status --refresh
+  expect 0 '' rb print compose-host.toml --html dr.html
+  expect 0 'is complete' person ': ' 'hush-four random words' -- bundle compose-host.toml /media/stick/dr --secrets
+
+  on nas "rm $page"
+  expect 0 '' person -- restore "$page"
+  check nas 3 stack
+  on nas "echo migrated > $page; cd /srv/stacks/web; sed -i s/8080/8081/ compose.yaml; docker-compose up -d"
+  expect 0 '' person -- restore web today
+  check nas 3 stack
+
+  read -ra command <<< "$(rb print compose-host.toml | grep -o -m 1 'recover .* --signer [^ `]*')"
+  destroy nas
+  install_machine new 4
+  on laptop 'cd ~ann; rm -rf home/* .local .config .ssh/config'
+  expect 0 'recovered, saved and scheduled' person 'or none [] ' nas 'is it? [ann@198.19.0.3] ' 198.19.0.4 -- "${command[@]}"
+  check new 4 stack
+}
