@@ -36,6 +36,11 @@ fn with_yes(house: &House, name: &str, inputs: &[&str]) -> Outcome {
     house.env.run(&[&words(&house.arguments("exec", name, inputs))[..], &["--yes"]].concat())
 }
 
+/// Returns the input with which a repair has asked.
+fn consent(asked: &Outcome) -> &str {
+    &asked.stderr[asked.stderr.find("give_up=loss-").expect("it asks")..][..21]
+}
+
 fn house() -> House {
     let house = House::new();
     house.copy_recovery(&tests_dir().join("../runbooks"), "repository-check");
@@ -73,7 +78,7 @@ fn damage_is_repaired_from_the_originals_or_named_before_it_is_given_up() {
 
     docker.sudo(&format!("{}; head -c 3M /dev/urandom > /srv/photos/data/cat", rot(&house.repository)));
     let named = check(&["repair=true"]).code(1).stderr_has("lacks /srv/photos/data/cat");
-    let code = &named.stderr[named.stderr.find("give_up=loss-").expect("it asks")..][..21];
+    let code = consent(&named);
     check(&["repair=true", "give_up=loss-00000000"]).code(1);
     assert!(house.restic(&docker, "ls latest --host nas").contains("/cat"));
     check(&["repair=true", code]).ok();
@@ -177,20 +182,37 @@ fn damage_to_an_older_night_is_not_taken_for_its_expiry() {
     house.exec("compose-save", &["images=none"]).ok();
     pull(&[]).ok();
     let saved = times();
-    // A night that has come back has another id.
-    for (damage, host) in [("rm", "nas._images"), ("shred -x", "nas"), ("shred -x", "nas")] {
+    let dies = "#!/bin/sh\ncase $* in *' copy '*) exit 1 ;; esac\nexec /usr/bin/restic \"$@\"";
+    for (damage, host) in [("rm", "nas._images"), ("shred -x", "nas")] {
         docker.sudo(&format!("{damage} {}", oldest(host)));
         check(&[]).code(1).stderr_has("is damaged");
+        docker.sudo(&format!("install /dev/stdin /usr/local/sbin/restic << 'END'\n{dies}\nEND"));
+        pull(&["repair=true"]).code(1).stderr_has("can't fetch");
+        docker.sudo("rm /usr/local/sbin/restic");
         pull(&["copy_keep=1 daily"]).ok();
         pull(&["repair=true"]).ok();
         assert_eq!(times(), saved);
     }
-    check(&[]).ok();
 
-    docker.sudo(&format!("rm {}", oldest("nas._images")));
-    check(&[]).code(1).stderr_has("a part of these nights is gone: nas of");
-    assert!(check(&["repair=true"]).ok().to_string().contains("stay incomplete"));
-    check(&[]).ok();
+    let in_copy = r#"-r /mnt/backup/copy snapshots --json -H nas | grep -o '"id":"[0-9a-f]*' | cut -c 7-"#;
+    docker.sudo(&format!("shred -x /mnt/backup/copy/snapshots/{:.64}", house.restic(&docker, in_copy)));
+    let asked = pull(&["repair=true"]).code(1);
+    pull(&["repair=true", consent(&asked)]).ok();
+    assert_eq!(house.restic(&docker, in_copy).lines().count(), 2);
+
+    // The check knows no copy, so these are lost for it.
+    for (damage, host, loss) in [("rm", "nas._images", "without their images"), ("shred -x", "nas", "can't be read")] {
+        docker.sudo(&format!("{damage} {}; rm -rf /var/cache/restic", oldest(host)));
+        let asked = check(&["repair=true"]).code(1).stderr_has(loss);
+        check(&[]).code(1).stderr_has("is damaged");
+        check(&["repair=true", consent(&asked)]).ok();
+    }
+    house.restic(&docker, "check --read-data");
+    house.exec("compose-save", &[]).ok();
+    let sums = docker.sudo(SUMS);
+    wipe(&docker);
+    house.exec("compose-host", &[]).ok();
+    assert_eq!(docker.sudo(SUMS), sums);
 }
 
 #[test]

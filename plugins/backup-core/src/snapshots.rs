@@ -169,7 +169,12 @@ impl Snapshots {
 
     /// True if all snapshots that belong to a night are there.
     pub fn has_all_of(&self, night: &Snapshot) -> bool {
-        !self.was_cut_off(night) && night.needs().iter().flatten().all(|id| self.find(id).is_some())
+        !self.was_cut_off(night) && self.lost_parts(night).is_empty()
+    }
+
+    /// Returns the short ids of the snapshots that a night needs, and that are gone.
+    pub fn lost_parts(&self, night: &Snapshot) -> Vec<String> {
+        night.needs().into_iter().flatten().filter(|id| self.find(id).is_none()).collect()
     }
 
     /// Orders the snapshots of each name by their numbers. One without a number follows the night before its time.

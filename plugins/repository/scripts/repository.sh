@@ -106,7 +106,11 @@ change_tags() {
 # Lists the ids of all snapshots, whether they can be read or not.
 look_snapshot_files() { read_repository list snapshots; }
 
-set_snapshot_aside() { on_storage rename "snapshots/$1" "damaged-snapshot-$1" || fail "remove the damaged file snapshots/$1 from the repository"; }
+set_snapshots_aside() {
+  for id; do
+    on_storage rename "snapshots/$id" "damaged-snapshot-$id" || fail "remove the damaged file snapshots/$id from the repository"
+  done
+}
 
 # Reads all data. If some are damaged, it prints `damaged`, and takes them out of the index. restic salvages the rest
 # of each damaged pack, and keeps a copy of it in the current folder.

@@ -20,7 +20,7 @@ const PART: &str = "part=";
 const SIZE: &str = "size=";
 const DAMAGED: &str = "damaged";
 
-/// The start of the tag for a part of a night that a repair has found in neither copy.
+/// The start of the tag for a part of a night that the user has given up.
 const GONE: &str = "gone=";
 
 const REMEDY: &str = "To repair it, run this runbook with `--var repair=true`";
@@ -125,8 +125,8 @@ pub(crate) fn check(Wanted { login, parts }: Wanted) -> Result<Health> {
         tags.extend(bytes.map(|bytes| format!("{SIZE}{bytes}")));
         // A damaged part is read again, so that the next check can't pass by looking elsewhere.
         tags.push(format!("{PART}{}", if ended.code == 0 { part } else { last }));
-        let is_known = |id: &String| earlier.is_some_and(|it| it.values(GONE).any(|known| known == id));
-        let (known, lost): (BTreeSet<_>, BTreeSet<_>) = lost_parts(&all).into_iter().partition(is_known);
+        let known = given_up(&all);
+        let lost = &lost_parts(&all) - &known;
         tags.extend(known.iter().map(|id| format!("{GONE}{id}")));
         let mut damage = Vec::from_iter((ended.code != 0).then(|| ended.lines.join("\n")));
         damage.extend(
@@ -152,10 +152,15 @@ pub(crate) fn check(Wanted { login, parts }: Wanted) -> Result<Health> {
     Ok(Health { checked: runbook_backup_core::time::now().try_into().ok(), is_damaged: false, ..health })
 }
 
+/// Returns the lost parts of nights that the user has given up.
+pub(crate) fn given_up(all: &Snapshots) -> BTreeSet<String> {
+    &lost_parts(all) & &record(all, CHECK).iter().flat_map(|it| it.values(GONE)).map(str::to_owned).collect()
+}
+
 /// Records the result of a repair, which has read all data. Checks no longer miss the parts that are `gone`.
-pub(crate) fn record_repair(store: &Store<'_>, all: &Snapshots, gone: &BTreeSet<String>, is_sound: bool) -> Result<()> {
+pub(crate) fn record_repair(store: &Store<'_>, all: &Snapshots, gone: &[String], is_sound: bool) -> Result<()> {
     let earlier = record(all, CHECK).into_iter().flat_map(|it: &Snapshot| &it.tags);
-    let lasting = earlier.filter(|tag| [PART, SIZE, KEY].iter().any(|start| tag.starts_with(start))).cloned();
+    let lasting = earlier.filter(|tag| [PART, SIZE, KEY, GONE].iter().any(|start| tag.starts_with(start))).cloned();
     let gone = gone.iter().map(|id| format!("{GONE}{id}"));
     store.record(all, CHECK, lasting.chain(gone).chain((!is_sound).then(|| DAMAGED.to_owned())).collect())
 }

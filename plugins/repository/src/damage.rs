@@ -1,11 +1,14 @@
 //! The data that snapshots lack, and the price of going on without them.
 
+use std::collections::BTreeSet;
+
 use runbook_backup_core::jobs::Job;
 use runbook_backup_core::snapshots::{NUMBER_TAG, Snapshot, Snapshots};
 use runbook_backup_core::words::{count, list};
 use runbook_sdk::prelude::*;
 
-use crate::store::Store;
+use crate::check::given_up;
+use crate::store::{Store, lost_parts, nights_with};
 
 /// The damage of one snapshot.
 pub(crate) struct Damage<'s> {
@@ -37,7 +40,7 @@ impl<'s> Damage<'s> {
         Ok(all.0.iter().filter_map(of).collect())
     }
 
-    pub(crate) fn describe(&self) -> String {
+    fn describe(&self) -> String {
         let Self { snapshot: it, paths, examples, is_of_files } = self;
         let such = if *paths > examples.len() { format!("{}, such as ", count(*paths, "path")) } else { String::new() };
         let price = if *is_of_files { "The rest would stay" } else { "All of it would be removed" };
@@ -45,8 +48,38 @@ impl<'s> Damage<'s> {
     }
 }
 
-/// Returns the word with which the user agrees to exactly this loss.
-pub(crate) fn code(all: &[Damage<'_>]) -> String {
-    let bytes = all.iter().flat_map(|it| it.describe().into_bytes());
-    format!("loss-{:08x}", bytes.fold(0_u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into())))
+/// All that a repository lacks, and that the user hasn't given up yet.
+pub(crate) struct Loss<'s> {
+    pub(crate) damage: Vec<Damage<'s>>,
+    /// The ids of the snapshots that can't be read.
+    pub(crate) unreadable: Vec<String>,
+    /// The parts of nights that are gone, or that would go with the damage.
+    pub(crate) parts: BTreeSet<String>,
+    /// What the user is told. It's empty if nothing is lost.
+    pub(crate) text: String,
+}
+
+impl<'s> Loss<'s> {
+    pub(crate) fn new(all: &Snapshots, damage: Vec<Damage<'s>>, unreadable: Vec<String>) -> Self {
+        let mut rest = all.clone();
+        rest.0.retain(|it| !damage.iter().any(|own| !own.is_of_files && own.snapshot == it));
+        let parts = &lost_parts(&rest) - &given_up(all);
+        let mut lines = Vec::from_iter(damage.iter().map(Damage::describe));
+        lines.extend(unreadable.iter().map(|id| {
+            format!("the snapshot {id:.8} can't be read, so it's unknown whether a copy has it. It would be set aside")
+        }));
+        lines.extend(parts.iter().map(|id| {
+            let nights = nights_with(&rest, &BTreeSet::from([id.clone()]));
+            format!("these nights would stay without their images or other data in {id}: {nights}")
+        }));
+        Self { damage, unreadable, parts, text: lines.join("\n") }
+    }
+
+    /// Returns the word with which the user agrees to exactly this loss.
+    pub(crate) fn code(&self) -> String {
+        format!(
+            "loss-{:08x}",
+            self.text.bytes().fold(0_u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into()))
+        )
+    }
 }

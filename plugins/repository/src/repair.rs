@@ -11,8 +11,8 @@ use runbook_sdk::prelude::*;
 
 use crate::arrivals::{Arrivals, is_night, missing};
 use crate::check::record_repair;
-use crate::damage::{Damage, code};
-use crate::store::{self, COPY, KIT, Login, OtherCopy, REPAIR, Store, backups, lost_parts, nights_with, record};
+use crate::damage::{Damage, Loss};
+use crate::store::{self, COPY, KIT, Login, OtherCopy, REPAIR, Store, backups, lost_parts, record};
 
 const CONSEQUENCE: &str = "The damaged files and snapshots that the repair has named are removed.";
 
@@ -51,21 +51,11 @@ pub(crate) fn repair(Repair { login, other, originals, create, newest }: Repair)
         Err(error) if error.kind() == Kind::Failed => (Snapshots::default(), Some(error.message().to_owned())),
         listed => (listed?.unwrap_or_default(), None),
     };
-    let (fed, mut job) = (store.fed_by(&twin), Job::default());
+    let (mut fed, mut job) = (store.fed_by(&twin), Job::default());
     let advice =
         "if its `config` or `keys` are damaged, move the repository aside, and repeat this with `--var create=true`";
     let listed = if spare.0.is_empty() { store.list_if_any() } else { store.list_if_any().context(advice) };
-    if let Some(all) = listed? {
-        let unreadable = store.unreadable(&all)?;
-        if let Some(why) = trouble.as_ref().filter(|_| !unreadable.is_empty() || !lost_parts(&all).is_empty()) {
-            fail!("some snapshots are damaged or gone, and the other copy doesn't open: {why}");
-        }
-        for id in &unreadable {
-            let loss = if spare.find(id).is_some() { "" } else { ". Unless another copy has it, it's lost" };
-            warn!("the snapshot {id:.8} can't be read, and is renamed to damaged-snapshot-{id}{loss}");
-            job.add("set_snapshot_aside", [id]);
-        }
-    } else {
+    if listed?.is_none() {
         ensure!(
             backups(&spare).next().is_some(),
             "the repository is gone, and no other copy opens. {}",
@@ -82,36 +72,48 @@ pub(crate) fn repair(Repair { login, other, originals, create, newest }: Repair)
     let summary = format!("read all data of {}, and take damaged ones out of use", store.address());
     let Some(found) = fed.run(&summary, job.then("salvage_packs"))? else { return Ok(()) };
 
+    let mut unreadable = Vec::new();
     if !found.is_empty() {
         fill_gaps(&fed, &spare, originals)?;
+        unreadable = store.unreadable(&store.list()?)?;
+    }
+    if !unreadable.is_empty() {
+        // restic wouldn't fetch a snapshot that it finds in its cache.
+        fed.0 = fed.0.without_cache();
     }
     let all = refill(&fed, &spare, &newest)?;
-    let gone = BTreeSet::from_iter(lost_parts(&all).into_iter().filter(|id| spare.find(id).is_none()));
-    if !gone.is_empty() {
-        warn!("these nights stay incomplete, since no copy has one of their parts: {}", nights_with(&all, &gone));
+    // Until a damaged snapshot is back, its file tells the keeper that it hasn't expired.
+    let (replaced, unreadable): (Vec<_>, Vec<_>) = unreadable.into_iter().partition(|id| all.find(id).is_some());
+    if !replaced.is_empty() {
+        store.run("set the damaged snapshots aside that are back", Job::of("set_snapshots_aside", replaced))?;
     }
-    if found.is_empty() {
-        return record_repair(&store, &all, &gone, true);
-    }
-    let damage = Damage::find(&store, &all)?;
-    if !damage.is_empty() {
-        record_repair(&store, &all, &gone, false)?;
-        let lines = Vec::from_iter(damage.iter().map(Damage::describe)).join("\n");
+    let loss = Loss::new(&all, if found.is_empty() { Vec::new() } else { Damage::find(&store, &all)? }, unreadable);
+    if !loss.text.is_empty() {
+        record_repair(&store, &all, &[], false)?;
+        let lines = &loss.text;
         if let Some(why) = trouble {
             fail!("some data are still missing, and the other copy doesn't open: {why}\n{lines}");
         }
-        let advice = match originals || record(&all, COPY).is_some() {
-            true => format!("Should they be given up? Then run this again with `--var give_up={}`", code(&damage)),
+        let advice = match originals || is_second_copy(&all, &spare) {
+            true => format!("Should they be given up? Then run this again with `--var give_up={}`", loss.code()),
             false => "The saved hosts may have them: run repository-check.toml with `--var repair=true`".to_owned(),
         };
         fail!("these data can't be repaired from {}. Nothing was removed.\n{lines}\n{advice}", machine.name());
     }
+    if found.is_empty() {
+        return record_repair(&store, &all, &[], true);
+    }
     let Some(ended) = store.attempt("read all data again", Job::of("check_data", ["--read-data"]))? else {
         return Ok(());
     };
-    record_repair(&store, &all, &gone, ended.code == 0)?;
+    record_repair(&store, &all, &[], ended.code == 0)?;
     ensure!(ended.code == 0, "the repository is still damaged, so its disk may be failing: {}", restic_error(&ended));
     Ok(())
+}
+
+/// True if a repository has a record of pulls. If that is what is damaged, its backups show that they were copied.
+fn is_second_copy(all: &Snapshots, other: &Snapshots) -> bool {
+    record(all, COPY).is_some() || record(other, COPY).is_none() && backups(all).all(|it| it.original.is_some())
 }
 
 /// Brings back the data of damaged snapshots. The snapshots themselves keep their ids.
@@ -141,20 +143,23 @@ fn fill_gaps(store: &Store<'_>, spare: &Snapshots, originals: bool) -> Result<()
     store.run("remove the snapshots that only served the repair", Job::of("remove_snapshots", ids)).map(drop)
 }
 
-/// Brings back the snapshots that the first repository had at the last pull. Returns all that it has then.
+/// Brings back the snapshots that the first repository had at the last pull, and the parts that nights lack. Returns
+/// all that the repository has then.
 fn refill(store: &Store<'_>, copy: &Snapshots, newest: &str) -> Result<Snapshots> {
     let (all, arrivals) = (store.list()?, Arrivals::of(copy));
     let lost = Vec::from_iter(arrivals.lost(&all, copy).into_iter().filter(|it| is_night(it)));
-    let ids = Vec::from_iter(missing(copy, &all).into_iter().filter(|it| arrivals.is_current(it)).map(|it| &it.id));
+    let parts = lost_parts(&all);
+    let is_owed = |it: &&Snapshot| arrivals.is_current(it) || parts.iter().any(|id| it.is(id));
+    let ids = Vec::from_iter(missing(copy, &all).into_iter().filter(is_owed).map(|it| &it.id));
     if ids.is_empty() {
         return Ok(all);
     }
     store.run(
-        &format!("fetch {} from the second copy", count(ids.len(), "lost snapshot")),
+        &format!("fetch {} from the other copy", count(ids.len(), "lost snapshot")),
         join_histories(&all, copy, &lost, newest)?.then("copy_snapshots").args(ids),
     )?;
     let after = store.list()?;
-    ensure!(!missing(copy, &after).iter().any(|it| arrivals.is_current(it)), "some snapshots didn't arrive");
+    ensure!(!missing(copy, &after).iter().any(is_owed), "some snapshots didn't arrive");
     call_for_backups(store, lost, "its repository was refilled from the second copy, which may lack the last night")?;
     Ok(after)
 }
@@ -201,15 +206,16 @@ pub(crate) fn give_up(wanted: GiveUp) -> Result<()> {
     let machine = Machine::target("host")?;
     let store = wanted.login.open(&machine)?;
     let all = store.list()?;
-    let damage = Damage::find(&store, &all)?;
-    if damage.is_empty() {
+    let loss = Loss::new(&all, Damage::find(&store, &all)?, store.unreadable(&all)?);
+    if loss.text.is_empty() {
         return Ok(());
     }
     ensure!(
-        code(&damage) == wanted.code,
+        loss.code() == wanted.code,
         "the damage isn't that of {} any more: run it again with only `--var repair=true`",
         wanted.code
     );
+    let Loss { damage, unreadable, parts, .. } = loss;
     if record(&all, COPY).is_none() {
         let nights = all.0.iter().filter(|it| it.number(NUMBER_TAG) > 0 && !it.has_tag(proof::TAG));
         // A night's parts have its name and a dot.
@@ -218,7 +224,16 @@ pub(crate) fn give_up(wanted: GiveUp) -> Result<()> {
         };
         call_for_backups(&store, nights.filter(is_hit).collect(), "damaged data were given up")?;
     }
+    if !damage.is_empty() {
+        remove_damage(&store, &damage)?;
+    }
+    if !unreadable.is_empty() {
+        store.run("set the snapshots aside that can't be read", Job::of("set_snapshots_aside", unreadable))?;
+    }
+    if parts.is_empty() { Ok(()) } else { record_repair(&store, &all, &Vec::from_iter(parts), false) }
+}
 
+fn remove_damage(store: &Store<'_>, damage: &[Damage<'_>]) -> Result<()> {
     let (partly, wholly): (Vec<_>, Vec<_>) = damage.iter().partition(|it| it.is_of_files);
     let mut job = Job::of("remove_snapshots", wholly.iter().map(|it| &it.snapshot.id));
     partly.iter().for_each(|it| job.add("remove_damaged_files", [&it.snapshot.id, INCOMPLETE_TAG]));

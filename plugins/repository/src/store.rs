@@ -88,7 +88,8 @@ impl Store<'_> {
     /// Returns the ids of the damaged snapshots, which restic has left out of the list `all`.
     pub(crate) fn unreadable(&self, all: &Snapshots) -> Result<Vec<String>> {
         let mut ids = BTreeSet::from_iter(self.0.site.lines(Job::new("look_snapshot_files"))?);
-        all.0.iter().for_each(|it| _ = ids.remove(&it.id));
+        let known = all.0.iter().filter(|it| ids.remove(&it.id)).count();
+        ensure!(known > 0 || all.0.is_empty(), "restic lists none of the snapshots that it has just read");
         if !ids.is_empty() {
             // They may have arrived meanwhile.
             self.list()?.0.iter().for_each(|it| _ = ids.remove(&it.id));
@@ -156,9 +157,7 @@ pub(crate) fn backups(all: &Snapshots) -> impl Iterator<Item = &Snapshot> {
 
 /// Returns the short ids of the snapshots that nights need, and that are gone. restic knows nothing of that need.
 pub(crate) fn lost_parts(all: &Snapshots) -> BTreeSet<String> {
-    let mut needed = BTreeSet::from_iter(backups(all).filter_map(Snapshot::needs).flatten());
-    needed.retain(|id| all.find(id).is_none());
-    needed
+    backups(all).flat_map(|it| all.lost_parts(it)).collect()
 }
 
 /// Names the nights that need one of these parts.

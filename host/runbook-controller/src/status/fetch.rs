@@ -27,7 +27,7 @@ wrapper=$1 timer=$2 file=$3 limit=$4 as_root=
 [ "$(id -u)" = 0 ] || as_root="sudo -n"
 $as_root true || exit
 $as_root test -x "$wrapper" || { echo removed; exit; }
-if systemctl is-active --quiet "$timer" && [ "$(systemctl is-enabled "$timer")" != disabled ]; then echo active; else echo stopped; fi
+if systemctl is-active --quiet "$timer" && systemctl is-enabled --quiet "$timer"; then echo active; else echo stopped; fi
 $as_root "$wrapper" status --export "$file" | head -c "$limit"
 "#;
 
