@@ -233,36 +233,74 @@ find_entries() (
 # look_outline PATH: prints what an undo has to bring back: the names in a folder, or the size of a file.
 look_outline() { if [ -d "$1" ]; then find_entries "$1/" | sort; elif [ -f "$1" ]; then wc -c < "$1"; fi; }
 
-# move_data FROM TO: renames. If one of them is a disk of its own, it moves the entries.
-move_data() {
-  if is_disk "$1" || is_disk "$2"; then
-    check_folder "$1" "$2"
-    mkdir -p "$2"
-    # shellcheck disable=SC2016 # The inner shell expands them.
-    find_entries "$1" -exec sh -c 'mv "$@" "$0"' "$2" {} +
-    copy_owner_and_mode "$1" "$2"
-  else
-    mkdir -p "${2%/*}/"
-    [ -L "$2" ] || ! is_empty "$2" || { rmdir "$2/lost+found" 2> /dev/null || :; rmdir "$2"; }
-    ! exists "$2" || fail "$2 is in the way: move it away, then go on"
-    mv "$1" "$2"
+# move_tree FROM TO KEPT...: renames, except for the kept paths. A disk stays, and so does a FROM with a slash at its end:
+# their entries move. Folders are merged, unless $keeps_apart is set. Whatever else is in the way gets a number.
+move_tree() (
+  from=${1%/} to=$2 stays=
+  [ "$from" = "$1" ] && ! is_disk "$from" || stays=yes
+  shift 2
+  exists "$from" || return 0
+  for kept; do
+    case $kept in "$from") return 0 ;; "$from"/*) stays=yes ;; esac
+  done
+  mkdir -p "${to%/*}/"
+  if [ -d "$from" ] && { [ -n "$stays" ] || [ ! -L "$from" ]; } && [ ! -L "$to" ]; then
+    if is_empty "$from" && [ -d "$to" ] && ! is_empty "$to" && ! is_disk "$to"; then return 0; fi
+    if [ -n "$stays" ] || { [ -d "$to" ] && ! rmdir "$to" 2> /dev/null && [ -z "${keeps_apart:-}" ]; }; then
+      mkdir -p "$to"
+      copy_owner_and_mode "$from" "$to"
+      [ $# != 0 ] || move_at_once "$from/" "$to"
+      for entry in "$from"/* "$from"/.[!.]* "$from"/..?*; do
+        case ${entry##*/} in lost+found | .runbook[-.]*) ;; *) move_tree "$entry" "$to/${entry##*/}" "$@" ;; esac
+      done
+      [ -n "$stays" ] || rmdir "$from" 2> /dev/null || :
+      return
+    fi
   fi
+  if exists "$to"; then mv -T --backup=numbered "$from" "$to"; else mv "$from" "$to"; fi
+)
+
+# Moves many entries with one mv, if nothing is in their way. move_tree deals with those that are left: FROM TO
+# shellcheck disable=SC2016 # The inner shell expands them.
+move_at_once() {
+  present=$(find_entries "$2")
+  [ -n "$present" ] || find_entries "$1" -exec sh -c 'mv "$@" "$0"' "$2" {} + || :
 }
+
+# move_aside PATH FOLDER KEPT...: moves a path below a private folder. It isn't mixed with an earlier one there.
+move_aside() (
+  path=$1 aside=$2 keeps_apart=yes
+  shift 2
+  exists "${path%/}" && { [ "$path" = "${path%/}" ] || ! is_empty "$path"; } || return 0
+  make_private_folder "$aside"
+  move_tree "$path" "$aside${path%/}" "$@"
+)
 
 flush_disk_of() { if is_disk "$1"; then sync -f "$1"; else sync -f "${1%/*}/"; fi; }
 
-# replace_data NEW PATH ASIDE [MARKER]: moves what PATH has to ASIDE, and NEW into its place. The file MARKER is made in
-# between, so that a repetition doesn't take a part of the new data for the old ones.
-replace_data() {
-  if [ ! -e "${4:-}" ] && exists "$2" && { [ -L "$2" ] || ! is_empty "$2"; }; then
-    move_data "$2" "$3"
-    rmdir "$3" 2> /dev/null || :
-    [ -z "${4:-}" ] || note_reached "$2" "$4"
-  fi
-  move_data "$1" "$2"
-  rmdir "$1" 2> /dev/null || :
-  flush_disk_of "$2"
+check_no_inner_disk() {
+  inner=$(find_entries "$1/" -type d -exec mountpoint -q {} \; -print)
+  [ -z "$inner" ] || fail "another file system is mounted at $inner, and can't be moved aside: unmount it first"
 }
+
+# replace_data NEW PATH ASIDE [MARKER KEPT...]: moves what PATH has to ASIDE, and NEW into its place. The file MARKER is
+# made in between, so that a repetition doesn't take a part of the new data for the old ones.
+replace_data() (
+  new=$1 place=$2 aside=$3 marker=${4:-}
+  shift $(($# < 4 ? $# : 4))
+  if [ ! -e "$marker" ]; then
+    exists "$new" || fail "the data for $place are no longer in $new"
+    ! is_disk "$place" || { check_folder "$new" "$place"; [ $# != 0 ] || check_no_inner_disk "$place"; }
+    # If the old data are aside already, an application has made these files after a power cut.
+    if ! exists "$aside" || [ $# != 0 ] || is_disk "$place"; then
+      { [ ! -L "$place" ] && is_empty "$place"; } || move_tree "$place" "$aside" "$@"
+      rmdir "$aside" 2> /dev/null || :
+    fi
+    [ -z "$marker" ] || note_reached "$place" "$marker"
+  fi
+  move_tree "$new" "$place"
+  flush_disk_of "$place"
+)
 
 # note_reached PATH MARKER: flushes the disk of a path, and then makes the marker.
 note_reached() { flush_disk_of "$1"; : > "$2"; sync "$2" "${2%/*}"; }
@@ -345,26 +383,6 @@ replace_new_volume() {
   find "$2" -mindepth 1 -delete
   merge_into "$1" "$2"
 }
-
-# move_aside PATH ASIDE KEPT...: moves PATH below the folder ASIDE, except for the kept paths in it. With a slash at
-# the end of PATH, the folder itself stays.
-move_aside() (
-  path=${1%/} aside=$2 stays=
-  [ "$path" = "$1" ] || stays=yes
-  shift 2
-  for kept; do
-    case $kept in "$path") return 0 ;; "$path"/*) stays=yes ;; esac
-  done
-  case ${path##*/} in lost+found | .runbook-*) return 0 ;; esac
-  exists "$path" || return 0
-  if [ -n "$stays" ] || mountpoint -q "$path"; then
-    for entry in "$path"/* "$path"/.[!.]* "$path"/..?*; do move_aside "$entry" "$aside" "$@"; done
-  else
-    make_private_folder "$aside"
-    mkdir -p "$aside${path%/*}"
-    mv -T --backup=numbered "$path" "$aside$path"
-  fi
-)
 
 # say_moved_aside ASIDE: tells the person who undoes a restore where the data are.
 say_moved_aside() {

@@ -20,6 +20,8 @@ pub mod ledger;
 pub mod loss;
 pub mod machine;
 pub mod measure;
+#[cfg(test)]
+mod moving_tests;
 pub mod order;
 pub mod paths;
 pub mod proof;

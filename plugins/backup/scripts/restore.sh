@@ -157,8 +157,7 @@ replace_files() {
   if mountpoint -q "$1"; then
     set -- "$(readlink -f "$1")"
     beside=$1/.runbook
-    inner=$(find "$1/" -mindepth 1 -maxdepth 1 -type d -exec mountpoint -q {} \; -print)
-    [ -z "$inner" ] || fail "another file system is mounted at $inner, and can't be moved aside: unmount it first"
+    check_no_inner_disk "$1"
   fi
   stage=$beside.new old=$beside.before-$time fetched=$beside.new$saved
   [ "$saved" != / ] || fetched=$stage/top
@@ -170,6 +169,9 @@ replace_files() {
     note_reached "$stage" "$half.in"
   fi
   restore_parents
+  if exists "$fetched" && { [ -e "$half.out" ] || exists "$old"; } && exists "$1" && ! is_disk "$1" && ! is_empty "$1"; then
+    fail "$1 has got files since the restore broke off: move it away, then go on"
+  fi
   if exists "$fetched"; then replace_data "$fetched" "$1" "$old" "$half.out"; else flush_disk_of "$1"; fi
   rm -rf "$stage"
   sync "${stage%/*}/"
@@ -212,7 +214,8 @@ undo_files() {
     replace_data "$old" "$1" "$aside"
     exists "$aside" || aside=''
   else
-    move_data "$1" "$aside"
+    exists "$1" || fail "$1 is gone"
+    move_tree "$1" "$aside"
     [ "$kind" != volume ] || { mkdir -p "$1"; copy_owner_and_mode "$aside" "$1"; }
   fi
 }

@@ -48,45 +48,15 @@ keep_settings() {
 
 remove_tag() { ! docker image inspect "$1" > /dev/null 2>&1 || docker image rm --no-prune "$1" > /dev/null; }
 
-# move_tree FROM TO KEPT...: renames, except for the kept paths. A file that is in the way gets a number.
-move_tree() (
-  from=$1 to=$2 stays=
-  shift 2
-  exists "$from" || return 0
-  case ${from##*/} in lost+found | .runbook-*) return 0 ;; esac
-  for kept; do
-    case $kept in "$from") return 0 ;; "$from"/*) stays=yes ;; esac
-  done
-  ! is_disk "$from" || stays=yes
-  mkdir -p "${to%/*}/"
-  if [ -d "$from" ] && [ ! -L "$from" ] && [ ! -L "$to" ]; then
-    if is_empty "$from" && [ -d "$to" ]; then return 0; fi
-    if [ -n "$stays" ] || { [ -d "$to" ] && ! rmdir "$to" 2> /dev/null; }; then
-      mkdir -p "$to"
-      copy_owner_and_mode "$from" "$to"
-      for entry in "$from"/* "$from"/.[!.]* "$from"/..?*; do move_tree "$entry" "$to/${entry##*/}" "$@"; done
-      [ -n "$stays" ] || rmdir "$from" 2> /dev/null || :
-      return
-    fi
-  fi
-  mv -T --backup=numbered "$from" "$to"
-)
+# Moves the logs of an SQLite database: FROM TO
+move_logs() { [ -d "$1" ] || for log in -wal -shm -journal; do [ ! -f "$1$log" ] || move_tree "$1$log" "$2$log"; done; }
 
-# Moves the logs of an SQLite database along with it.
-move_with_logs() {
-  [ -d "$1" ] || for log in -wal -shm -journal; do [ ! -f "$1$log" ] || move_tree "$1$log" "$2$log"; done
-  move_tree "$@"
-}
+move_with_logs() { move_logs "$@"; move_tree "$@"; }
 
-# swap_in NEW PATH OLD MARKER KEPT...: moves what PATH has to OLD, and NEW into its place. MARKER is made in between.
+# Takes the arguments of replace_data. It also keeps a database's logs and an empty folder, for the undo.
 swap_in() {
-  new=$1 place=$2 old=$3 marker=$4
-  shift 4
-  # After a power cut, an application may have made files where the old ones were.
-  [ -e "$marker" ] || { exists "$old" && [ $# = 0 ] && ! is_disk "$place"; } || move_with_logs "$place" "$old" "$@"
-  note_reached "$place" "$marker"
-  move_with_logs "$new" "$place"
-  flush_disk_of "$place"
+  [ -e "$4" ] || exists "$3" || { move_logs "$2" "$3"; ! is_empty "$2" || move_tree "$2" "$3"; }
+  replace_data "$@"
 }
 
 # The opposite, however far that has got.

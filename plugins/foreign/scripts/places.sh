@@ -204,7 +204,7 @@ take_back() {
     if [ -n "$aside" ]; then
       ! exists "$aside" || replace_data "$aside" "$path" "$away"
     else
-      ! has_data "$path" || move_data "$path" "$away"
+      ! has_data "$path" || move_tree "$path" "$away"
       case $found:$place in
         absent*:/*) rmdir "$path" 2> /dev/null || : ;;
         absent*) mkdir -p "$path"; docker volume rm -- "$place" > /dev/null 2>&1 || : ;;

@@ -58,7 +58,7 @@ set_files_aside() {
   read_note "load $1"
   away=$(aside_of "$1" files)
   write_note "load $1" "$state" "$away"
-  move_data "$path" "$away"
+  move_tree "$path" "$away"
   mkdir -p "$path"
   copy_owner_and_mode "$away" "$path"
   docker start "$container" > /dev/null
