@@ -158,6 +158,10 @@ fn a_scheduled_night_that_never_ran_is_missed() {
     let env = house();
     let units = env.home().join(".config/systemd/user");
     env.run(&["schedule", "save.toml", "--exec", "--at", "04:00", "--output", &units.to_string_lossy()]).ok();
+    let enable = "systemctl --user enable --now runbook-exec-save.timer";
+    env.run(&["status", "--json"]).code(10).stdout_has(enable);
+    env.other(&["systemctl", "--user", "--no-reload", "enable", "runbook-exec-save.timer"]).ok();
+    env.run(&["status", "--json"]).nowhere(enable);
     edit_stored(&env, "job-", "since", now() - 5 * DAY);
     save(&env, 0, 4 * DAY);
     fs::remove_file(env.work().join("backup")).expect("our own file");

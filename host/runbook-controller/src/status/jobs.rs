@@ -1,5 +1,7 @@
 //! Judges the scheduled jobs: their last results, their nights, and the age of what was fetched.
 
+use std::path::Path;
+
 use runbook_model::words::count;
 use runbook_report::sheet::shell_quote;
 use runbook_report::status::{Fact, FactState, JobStatus, Night, one_line};
@@ -28,14 +30,15 @@ pub(super) fn run_command(verb: &str, run: &RunDigest, job: Option<&ScheduledJob
     }
 }
 
+fn systemctl(timer: &Path) -> &'static str {
+    if timer.parent().is_some_and(|it| it.ends_with("systemd/user")) { "systemctl --user" } else { "systemctl" }
+}
+
 /// Returns the command that shows why a job didn't run.
 fn log_command(job: &ScheduledJob) -> String {
     let name = &job.stored.name;
     match &job.stored.place {
-        JobPlace::Local { timer } => {
-            let user = if timer.parent().is_some_and(|it| it.ends_with("systemd/user")) { " --user" } else { "" };
-            format!("systemctl{user} status {name}.timer {name}.service")
-        }
+        JobPlace::Local { timer } => format!("{} status {name}.timer {name}.service", systemctl(timer)),
         JobPlace::Host { host, .. } => format!("ssh {host} systemctl status {name}.timer {name}.service"),
         JobPlace::Cluster => format!("kubectl describe cronjob {name}"),
     }
@@ -50,6 +53,7 @@ pub(super) fn judge(evidence: &Evidence, nights: &[Vec<NightSeries<'_>>], verdic
             let nights = series.iter().flat_map(|series| series.states(judge)).map(|(night, _)| night).collect();
             let fetched = job.fetched.as_ref().map(|fetched| judge_fetch(job, fetched, verdict));
             judge_copy(job, verdict);
+            judge_timer(job, verdict);
             let mut last = judge_last(runbook, job, verdict);
             if job.is_stale(verdict) {
                 last.state = last.state.max(FactState::Unknown);
@@ -59,6 +63,13 @@ pub(super) fn judge(evidence: &Evidence, nights: &[Vec<NightSeries<'_>>], verdic
         }
     }
     all
+}
+
+/// Reports a job on this computer whose timer is disabled.
+fn judge_timer(job: &ScheduledJob, verdict: &mut Verdict) {
+    let (Some(timer), name) = (job.disabled_timer(), &job.stored.name) else { return };
+    let text = format!("The timer of the job {name} isn't enabled. Enable it, or remove {}.", timer.display());
+    verdict.add(Urgency::JobFailed, text, Some(format!("{} enable --now {name}.timer", systemctl(timer))));
 }
 
 /// Reports a job elsewhere that doesn't run what this computer has.

@@ -76,6 +76,13 @@ impl ScheduledJob {
         self.fetched.as_ref().is_some_and(|fetched| !fetched.at.is_some_and(is_current))
     }
 
+    /// Returns the timer of a job on this computer, if systemd has it and won't start it at the next boot.
+    pub(super) fn disabled_timer(&self) -> Option<&Path> {
+        let JobPlace::Local { timer } = &self.stored.place else { return None };
+        let folder = unit_folders().into_iter().find(|it| timer.parent() == Some(it))?;
+        (!folder.join("timers.target.wants").join(timer.file_name()?).exists()).then_some(timer)
+    }
+
     pub(super) fn place(&self) -> String {
         match &self.stored.place {
             JobPlace::Local { .. } => "on this computer".to_owned(),
@@ -83,6 +90,10 @@ impl ScheduledJob {
             JobPlace::Cluster => "in a cluster".to_owned(),
         }
     }
+}
+
+fn unit_folders() -> [PathBuf; 2] {
+    [PathBuf::from("/etc/systemd/system"), Path::new(&dirs::home()).join(".config/systemd/user")]
 }
 
 /// Reads a job from its units, which also finds those that earlier versions wrote.
@@ -104,7 +115,7 @@ fn of_units(timer: &Path) -> Option<StoredJob> {
 
 /// Returns the jobs of the runbooks in a folder. A job on this computer exists for as long as its timer unit does.
 pub(super) fn all(root: &Path, verdict: &mut Verdict) -> Result<Vec<ScheduledJob>, ControllerError> {
-    let folders = [PathBuf::from("/etc/systemd/system"), Path::new(&dirs::home()).join(".config/systemd/user")];
+    let folders = unit_folders();
     let timers = folders.iter().flat_map(|folder| files::named_like(folder, "runbook-", ".timer"));
     let mut stored: Vec<StoredJob> = timers.filter_map(|timer| of_units(&timer)).collect();
     for (path, job) in StoredJob::all()? {
