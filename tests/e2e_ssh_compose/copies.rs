@@ -143,7 +143,9 @@ fn servers_with_logins_need_no_editor() {
         house.lab.host("h2"),
         "mkdir -p /root/.ssh; cd /root/.ssh; ssh-keygen -qN '' -f own; cp own.pub authorized_keys",
     );
+    sh(vault, &format!("head -c 147 /dev/zero > /srv/rest/copy/locks/{}", "ab".repeat(32)));
     job(&house, "repository-copy", true);
+    assert_eq!(sh(vault, "ls /srv/rest/copy/locks"), "");
     env.run(&["status", "--refresh", "--json"]).ok().stdout_has("a saved host: yes; the loss of the house: yes");
 
     sh(house.lab.host("h2"), "systemctl disable runbook-exec-compose-save.timer");

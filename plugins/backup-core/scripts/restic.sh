@@ -107,7 +107,7 @@ when_unlocked() {
   for _ in $(seq 60); do
     if "$@" > /dev/null 2> "$scratch.said"; then return 0; fi
     ! remove_invalid_lock || continue
-    grep -q 'already locked' "$scratch.said" || break
+    grep -qE 'already locked|invalid lock file' "$scratch.said" || break
     progress "waiting: the repository is locked"
     restic unlock > /dev/null 2>&1 || : # This only removes locks of processes that are gone.
     sleep 10
@@ -118,7 +118,13 @@ when_unlocked() {
 # A power cut can leave a lock full of zeros. It never expires, and `restic unlock` passes over it.
 remove_invalid_lock() (
   lock=$(sed -n 's|.*invalid lock file.*lock/\([0-9a-f]*\).*|\1|p' "$scratch.said")
-  [ -n "$lock" ] && lock=$(read_repository list locks | grep "^$lock") && on_storage rm "locks/$lock" > /dev/null
+  [ -n "$lock" ] && locks=$(read_repository list locks) && lock=$(echo "$locks" | grep "^$lock") || exit 1
+  ! on_storage rm "locks/$lock" > /dev/null || exit 0
+  # On other servers, restic can only remove all locks. Nobody gets a new one meanwhile, so the sound ones end.
+  for other in $locks; do
+    [ "$other" = "$lock" ] || read_repository cat lock "$other" 2>&1 | grep -q 'invalid data' || exit 1
+  done
+  restic unlock --remove-all > /dev/null
 )
 
 wait_for_repository() { when_unlocked restic cat config; }

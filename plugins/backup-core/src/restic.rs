@@ -17,6 +17,10 @@ pub fn is_at_least(line: &str, minor: u32) -> bool {
     numbers.ge([0, minor])
 }
 
+/// The words with which S3 and REST servers refuse a login. restic has no exit code for that.
+const REFUSALS: [&str; 5] =
+    ["(401)", "(403)", "Access Denied", "Access Key Id you provided", "request signature we calculated"];
+
 /// The reason why a repository didn't open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trouble {
@@ -28,6 +32,8 @@ pub enum Trouble {
     Old,
     /// The SFTP server refuses the login, or its host key isn't known.
     Login,
+    /// An S3 or REST server refuses the login.
+    Refused,
     /// No SFTP session began. That may be a refused login, too: restic can end before it has passed on all that ssh said.
     NoSession,
     /// Anything else, such as a server that doesn't answer.
@@ -51,6 +57,7 @@ impl Trouble {
                 Self::Login
             }
             _ if says(&["unable to start the sftp session"]) => Self::NoSession,
+            _ if says(&REFUSALS) => Self::Refused,
             Some(12) => Self::Key,
             Some(10) => Self::Missing,
             _ if says(&["wrong password", "no key found"]) => Self::Key,
@@ -75,6 +82,7 @@ impl Trouble {
                 "restic on {host} can't log in to the repository's server. It runs as root, so root on {host} needs an \
                  SSH key for that server, and has to know its host key. `runbook init --access` sets that up. {said}"
             ),
+            Self::Refused => format!("restic on {host} can't log in to the repository's server: {said}"),
             Self::NoSession => format!(
                 "restic on {host} gets no SFTP session. Either the server is down, or root on {host} can't log in to the \
                  repository's server: `runbook init --access` sets that up. {said}"
@@ -112,6 +120,11 @@ mod tests {
             assert!(
                 Trouble::of(Some(1), &said).explain("pi", &said).contains("can't log in to the repository's server")
             );
+        }
+        let unknown_key =
+            "Stat: The Access Key Id you provided does not exist in our records.\nIs there a repository at";
+        for said in [unknown_key, "Fatal: unexpected HTTP response (401): 401 Unauthorized"] {
+            assert_eq!(Trouble::of(Some(1), said), Trouble::Refused);
         }
         assert_eq!(Trouble::of(Some(1), "Fatal: open /r/config: permission denied"), Trouble::Other);
         let refused = "Fatal: unable to open config file: dial tcp 192.0.2.1:8000: connection refused\nIs there a repository at the following location?\nrest:http://nas:8000/";

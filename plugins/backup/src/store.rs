@@ -88,7 +88,7 @@ impl<'a> Store<'a> {
         let output = self.try_to_open()?;
         let is_installed = output.code() != Some(NOT_INSTALLED);
         let trouble = trouble_of(&output);
-        if matches!(trouble, Some((Trouble::Login | Trouble::NoSession | Trouble::Other, _))) {
+        if matches!(trouble, Some((Trouble::Login | Trouble::NoSession | Trouble::Refused | Trouble::Other, _))) {
             let facet = if is_installed { ACCESS } else { "package" };
             drop(self.machine.cmd(["sh", "-c", LOOK, "nothing"]).reads([facet]).observe()?);
         }

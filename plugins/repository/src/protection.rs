@@ -3,6 +3,7 @@
 //! Each check records its host's SSH keys in the first repository. The keeper of the copy looks for them among those
 //! that it accepts. Trying them instead would make OpenSSH and fail2ban lock the saved host out.
 
+use runbook_backup_core::Trouble;
 use runbook_backup_core::jobs::Job;
 use runbook_backup_core::snapshots::Snapshot;
 use runbook_sdk::prelude::*;
@@ -71,7 +72,7 @@ pub(crate) fn test(first: &Login, copy: &Store<'_>, check: Option<&Snapshot>, re
     } else if address.starts_with("rest:") || address.starts_with("s3:") {
         let as_saved_host = first.open_at(site.machine, &copy.0.key.repository, &first.env)?;
         let [tried] = as_saved_host.0.site.look_at([Job::new("look_login")])?;
-        if tried.code != 0 && !is_refusal(&tried.errors()) {
+        if tried.code != 0 && Trouble::of(Some(tried.code), &tried.errors()) != Trouble::Refused {
             return Ok(Protection::Unknown("its server has neither accepted nor refused their login"));
         }
         (tried.code == 0).then(|| "it opens with nothing but the first repository's login".to_owned())
@@ -83,9 +84,4 @@ pub(crate) fn test(first: &Login, copy: &Store<'_>, check: Option<&Snapshot>, re
         None if accepted.is_empty() => Protection::Unknown("no file of the keeper lists the SSH keys that it accepts"),
         None => Protection::Tested,
     })
-}
-
-/// True if restic's complaint has a server's refusal. It has no exit code for that.
-fn is_refusal(said: &str) -> bool {
-    ["(401)", "(403)", "Access Denied", "Access Key Id you provided"].iter().any(|words| said.contains(words))
 }

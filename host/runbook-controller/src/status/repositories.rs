@@ -165,8 +165,7 @@ pub(super) fn judge(evidence: &Evidence, verdict: &mut Verdict) -> Vec<Repositor
 
 /// Says what is wrong with a repository that has an error, and which command may help.
 fn remedy(it: &OpenedRepository, verdict: &Verdict) -> (&'static str, String) {
-    let refusals = ["401 Unauthorized", "403 Forbidden", "Access Denied", "init --access"];
-    let is_refused = it.error.iter().any(|why| refusals.iter().any(|word| why.contains(word)));
+    let is_refused = it.error.iter().any(|why| why.contains("can't log in to the repository's server"));
     match it.checked_by.as_ref().filter(|_| !is_refused) {
         _ if it.is_host_down => {
             ("wasn't opened. If a host was replaced, update the jobs", verdict.folder_command("schedule", "--update"))

@@ -102,7 +102,7 @@ fn wait_for_snapshots(store: Store<'_>) -> Result<Snapshots> {
     wait_until("the repository", Period::minutes(3), Period::seconds(3), || match store.trouble()? {
         None => Ok(Probe::Ready(store.list()?)),
         Some((Trouble::Missing, _)) => Ok(Probe::Ready(Snapshots::default())),
-        Some((Trouble::NoSession | Trouble::Other, said)) => Ok(Probe::NotYet(said)),
+        Some((Trouble::NoSession | Trouble::Refused | Trouble::Other, said)) => Ok(Probe::NotYet(said)),
         Some(trouble) => Err(store.error(&trouble)),
     })
 }
