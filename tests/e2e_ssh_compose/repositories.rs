@@ -216,6 +216,49 @@ fn damage_to_an_older_night_is_not_taken_for_its_expiry() {
 }
 
 #[test]
+fn a_night_that_is_in_neither_copy_is_named_until_it_is_given_up() {
+    let house = house();
+    let (docker, pull) = (start_photos(&house), keep_a_copy(&house));
+    let forget_first = |folder: &str| {
+        let restic = format!("RESTIC_PASSWORD={PASSWORD} restic -r /mnt/backup/{folder}");
+        docker.sudo(&format!("{restic} forget --host nas --tag night=1 --unsafe-allow-remove-all"));
+    };
+    docker.sudo("cd /mnt/backup; cp -a restic copy");
+    (0..2).for_each(|_| drop(house.exec("compose-save", &[]).ok()));
+    pull(&[]).ok();
+
+    // The first repository has it, and a night that the copy hasn't seen yet.
+    forget_first("copy");
+    house.exec("compose-save", &[]).ok();
+    pull(&["repair=true"]).ok();
+    assert_eq!(house.restic(&docker, "-r /mnt/backup/copy snapshots --json -H nas").matches("short_id").count(), 3);
+
+    ["restic", "copy"].into_iter().for_each(forget_first);
+    (0..2).for_each(|_| drop(pull(&[]).code(1).stderr_has("neither repository has 1 snapshot")));
+    let asked = pull(&["repair=true"]).code(1).stderr_has("is in neither repository");
+    pull(&["repair=true", consent(&asked)]).ok();
+    pull(&[]).ok();
+}
+
+#[test]
+fn the_keeper_reads_the_last_night_back_from_a_copy_that_no_saved_host_tests() {
+    let house = house();
+    let (docker, pull) = (start_photos(&house), keep_a_copy(&house));
+    docker.sudo("cd /mnt/backup; cp -a restic copy");
+    house.exec("compose-save", &[]).ok();
+    pull(&[]).ok().nowhere("read each file");
+    house.exec("compose-prove", &[]).ok();
+
+    // Of a copy this large, a check only reads a ninetieth.
+    let is_large = "-r /mnt/backup/copy tag --host _check --set runbook-proof,night=1,size=2000000000";
+    house.restic(&docker, is_large);
+    docker.sudo(&rot("/mnt/backup/copy"));
+    pull(&[]).code(1).stderr_has("is damaged");
+    pull(&["repair=true"]).ok().stderr_has("read each file of nas");
+    pull(&[]).ok().nowhere("read each file");
+}
+
+#[test]
 fn a_lock_full_of_zeros_blocks_no_night() {
     let house = house();
     let docker = start_photos(&house);

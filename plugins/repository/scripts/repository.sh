@@ -142,10 +142,13 @@ list_damage() {
     }' "$scratch" > "$scratch.damage"
 }
 
-# Prints five of those lines for each snapshot and kind, and then `SNAPSHOT count NUMBER`.
+# Prints five of those lines for each snapshot and kind, and then `SNAPSHOT count NUMBER`, also for the sound ones.
 look_damage() {
   list_damage --
-  awk '{ count[$1]++ } shown[$1, $2]++ < 5; END { for (id in count) print id, "count", count[id] }' "$scratch.damage"
+  awk '
+    is_log { if ($1 == "snapshot") print $2, "count", count[$2] + 0; next }
+    { count[$1]++ }
+    shown[$1, $2]++ < 5' "$scratch.damage" is_log=1 "$scratch"
 }
 
 # Fetches the missing data of some snapshots of the other copy. restic skips a snapshot that it finds here, so the filter

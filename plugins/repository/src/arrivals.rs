@@ -43,10 +43,11 @@ impl Arrivals {
         self.seen.get(short_id(snapshot)).is_some_and(|(_, last)| *last == self.last_pull().0)
     }
 
-    /// Counts the snapshots of the last pull that the copy no longer has.
-    pub(crate) fn vanished(&self, copy: &Snapshots) -> usize {
+    /// Returns the short ids of the snapshots of the last pull that the copy no longer has.
+    pub(crate) fn vanished(&self, copy: &Snapshots) -> BTreeSet<String> {
         let present = BTreeSet::from_iter(contents(copy).map(short_id));
-        self.seen.iter().filter(|(id, (_, last))| *last == self.last_pull().0 && !present.contains(id.as_str())).count()
+        let current = self.seen.iter().filter(|(_, (_, last))| *last == self.last_pull().0).map(|(id, _)| id);
+        current.filter(|id| !present.contains(id.as_str())).cloned().collect()
     }
 
     /// Returns the tags of the record after a pull. What the first repository lacks through damage counts as still

@@ -10,7 +10,8 @@ use runbook_sdk::prelude::*;
 
 use crate::arrivals::Arrivals;
 use crate::protection::{self, KEY, PROTECTED};
-use crate::store::{AT, CHECK, COPY, Login, Store, backups, lost_parts, nights_with, record, short_id};
+use crate::read_back::{self, TESTED};
+use crate::store::{AT, CHECK, COPY, Login, Store, backups, lost_parts, nights_with, owed, record, short_id};
 
 /// The size up to which each check reads all data.
 const SMALL: u64 = 1_000_000_000;
@@ -20,10 +21,10 @@ const PART: &str = "part=";
 const SIZE: &str = "size=";
 const DAMAGED: &str = "damaged";
 
-/// The start of the tag for a part of a night that the user has given up.
+/// The start of the tag for a lost snapshot that the user has given up.
 const GONE: &str = "gone=";
 
-const REMEDY: &str = "To repair it, run this runbook with `--var repair=true`";
+pub(crate) const REMEDY: &str = "To repair it, run this runbook with `--var repair=true`";
 
 /// The `with` of `check`.
 #[derive(Input)]
@@ -59,7 +60,7 @@ pub(crate) struct Health {
 impl Health {
     fn of(store: &Store<'_>, all: &Snapshots, size: Option<u64>) -> Result<Self> {
         ensure!(backups(all).next().is_some(), "the repository opens, but has no backup");
-        let vanished = Arrivals::of(all).vanished(all);
+        let vanished = vanished(all).len();
         ensure!(vanished == 0, "the copy has lost {} of its last pull", count(vanished, "snapshot"));
         let snapshots = backups(all).filter(|it| all.has_all_of(it)).map(|it| short_id(it).to_owned()).collect();
         let (check, copy, free) = (record(all, CHECK), record(all, COPY), store.0.free_room()?);
@@ -132,6 +133,9 @@ pub(crate) fn check(Wanted { login, parts }: Wanted) -> Result<Health> {
         damage.extend(
             (!lost.is_empty()).then(|| format!("a part of these nights is gone: {}", nights_with(&all, &lost))),
         );
+        let (tested, failures) = read_back::run(&store, &all, damage.is_empty())?;
+        tags.extend(tested);
+        damage.extend(failures);
         if !damage.is_empty() {
             tags.push(DAMAGED.to_owned());
             faults.push(format!("the repository is damaged: {}\n{REMEDY}", damage.join("\n")));
@@ -152,15 +156,21 @@ pub(crate) fn check(Wanted { login, parts }: Wanted) -> Result<Health> {
     Ok(Health { checked: runbook_backup_core::time::now().try_into().ok(), is_damaged: false, ..health })
 }
 
-/// Returns the lost parts of nights that the user has given up.
+/// Returns the snapshots of the last pull that a copy has lost, unless the user has given them up.
+pub(crate) fn vanished(copy: &Snapshots) -> BTreeSet<String> {
+    &Arrivals::of(copy).vanished(copy) - &given_up(copy)
+}
+
+/// Returns the lost snapshots that the user has given up.
 pub(crate) fn given_up(all: &Snapshots) -> BTreeSet<String> {
-    &lost_parts(all) & &record(all, CHECK).iter().flat_map(|it| it.values(GONE)).map(str::to_owned).collect()
+    &owed(all) & &record(all, CHECK).iter().flat_map(|it| it.values(GONE)).map(str::to_owned).collect()
 }
 
 /// Records the result of a repair, which has read all data. Checks no longer miss the parts that are `gone`.
 pub(crate) fn record_repair(store: &Store<'_>, all: &Snapshots, gone: &[String], is_sound: bool) -> Result<()> {
     let earlier = record(all, CHECK).into_iter().flat_map(|it: &Snapshot| &it.tags);
-    let lasting = earlier.filter(|tag| [PART, SIZE, KEY, GONE].iter().any(|start| tag.starts_with(start))).cloned();
+    let lasting =
+        earlier.filter(|tag| [PART, SIZE, KEY, GONE, TESTED].iter().any(|start| tag.starts_with(start))).cloned();
     let gone = gone.iter().map(|id| format!("{GONE}{id}"));
     store.record(all, CHECK, lasting.chain(gone).chain((!is_sound).then(|| DAMAGED.to_owned())).collect())
 }

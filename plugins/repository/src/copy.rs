@@ -10,6 +10,7 @@ use runbook_backup_core::words::{count, list};
 use runbook_sdk::prelude::*;
 
 use crate::arrivals::{Arrivals, missing};
+use crate::check::{REMEDY, vanished};
 use crate::protection::{self, PROTECTED, Protection};
 use crate::store::{CHECK, COPY, Login, OtherCopy, Store, backups, contents, record};
 
@@ -99,6 +100,12 @@ pub(crate) fn copy(Pull { login, other, reader, accept, must_be_protected }: Pul
         "{} didn't arrive. If the first repository was pruned meanwhile, the next pull mends that. Otherwise, the copy is \
          damaged: run this runbook with `--var repair=true`",
         count(lacking, "snapshot")
+    );
+    let gone = vanished(&after).len();
+    ensure!(
+        gone == 0,
+        "all is copied, but neither repository has {} of the last pull. {REMEDY}",
+        count(gone, "snapshot")
     );
     let protection = protection::test(&login, &target, record(&first, CHECK), &reader)?;
     let mut tags = arrivals.after_pull(&first, has_unreadable, &after, time::now());

@@ -8,7 +8,7 @@ use runbook_backup_core::words::{count, list};
 use runbook_sdk::prelude::*;
 
 use crate::check::given_up;
-use crate::store::{Store, lost_parts, nights_with};
+use crate::store::{Store, nights_with, owed};
 
 /// The damage of one snapshot.
 pub(crate) struct Damage<'s> {
@@ -35,9 +35,13 @@ impl<'s> Damage<'s> {
                     .iter()
                     .all(|(kind, path)| *kind == "file" && !path.ends_with("/data/catalog.json") && *path != "/proof");
             let examples = paths.iter().map(|(_, path)| (*path).to_owned()).collect();
-            Some(Self { snapshot, paths: total.first()?.1.parse().ok()?, examples, is_of_files })
+            let paths = total.first().and_then(|(_, number)| number.parse().ok());
+            let paths = paths.context(format!("restic hasn't examined the snapshot {:.8}: try again", snapshot.id))?;
+            Ok(Self { snapshot, paths, examples, is_of_files })
         };
-        Ok(all.0.iter().filter_map(of).collect())
+        let mut found: Vec<Self> = all.0.iter().map(of).collect::<Result<_>>()?;
+        found.retain(|it| it.paths > 0);
+        Ok(found)
     }
 
     fn describe(&self) -> String {
@@ -53,7 +57,7 @@ pub(crate) struct Loss<'s> {
     pub(crate) damage: Vec<Damage<'s>>,
     /// The ids of the snapshots that can't be read.
     pub(crate) unreadable: Vec<String>,
-    /// The parts of nights that are gone, or that would go with the damage.
+    /// The parts of nights and the snapshots of the last pull that are gone, or that would go with the damage.
     pub(crate) parts: BTreeSet<String>,
     /// What the user is told. It's empty if nothing is lost.
     pub(crate) text: String,
@@ -63,14 +67,16 @@ impl<'s> Loss<'s> {
     pub(crate) fn new(all: &Snapshots, damage: Vec<Damage<'s>>, unreadable: Vec<String>) -> Self {
         let mut rest = all.clone();
         rest.0.retain(|it| !damage.iter().any(|own| !own.is_of_files && own.snapshot == it));
-        let parts = &lost_parts(&rest) - &given_up(all);
+        let parts = &owed(&rest) - &given_up(all);
         let mut lines = Vec::from_iter(damage.iter().map(Damage::describe));
         lines.extend(unreadable.iter().map(|id| {
             format!("the snapshot {id:.8} can't be read, so it's unknown whether a copy has it. It would be set aside")
         }));
-        lines.extend(parts.iter().map(|id| {
-            let nights = nights_with(&rest, &BTreeSet::from([id.clone()]));
-            format!("these nights would stay without their images or other data in {id}: {nights}")
+        lines.extend(parts.iter().filter_map(|id| match nights_with(&rest, &BTreeSet::from([id.clone()])) {
+            nights if nights.is_empty() => {
+                all.find(id).is_none().then(|| format!("the snapshot {id} of the last pull is in neither repository"))
+            }
+            nights => Some(format!("these nights would stay without their images or other data in {id}: {nights}")),
         }));
         Self { damage, unreadable, parts, text: lines.join("\n") }
     }

@@ -7,6 +7,7 @@ mod damage;
 mod home;
 mod nights;
 mod protection;
+mod read_back;
 mod repair;
 mod store;
 

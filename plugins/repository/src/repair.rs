@@ -12,7 +12,7 @@ use runbook_sdk::prelude::*;
 use crate::arrivals::{Arrivals, is_night, missing};
 use crate::check::record_repair;
 use crate::damage::{Damage, Loss};
-use crate::store::{self, COPY, KIT, Login, OtherCopy, REPAIR, Store, backups, lost_parts, record};
+use crate::store::{self, COPY, KIT, Login, OtherCopy, REPAIR, Store, backups, owed, record};
 
 const CONSEQUENCE: &str = "The damaged files and snapshots that the repair has named are removed.";
 
@@ -143,12 +143,14 @@ fn fill_gaps(store: &Store<'_>, spare: &Snapshots, originals: bool) -> Result<()
     store.run("remove the snapshots that only served the repair", Job::of("remove_snapshots", ids)).map(drop)
 }
 
-/// Brings back the snapshots that the first repository had at the last pull, and the parts that nights lack. Returns
-/// all that the repository has then.
+/// Brings back the snapshots that both repositories had at the last pull, and the parts that nights lack. Returns all
+/// that the repository has then.
 fn refill(store: &Store<'_>, copy: &Snapshots, newest: &str) -> Result<Snapshots> {
     let (all, arrivals) = (store.list()?, Arrivals::of(copy));
-    let lost = Vec::from_iter(arrivals.lost(&all, copy).into_iter().filter(|it| is_night(it)));
-    let parts = lost_parts(&all);
+    // A second copy that lags behind has lost nothing.
+    let is_first = !is_second_copy(&all, copy);
+    let lost = Vec::from_iter(arrivals.lost(&all, copy).into_iter().filter(|it| is_first && is_night(it)));
+    let parts = owed(&all);
     let is_owed = |it: &&Snapshot| arrivals.is_current(it) || parts.iter().any(|id| it.is(id));
     let ids = Vec::from_iter(missing(copy, &all).into_iter().filter(is_owed).map(|it| &it.id));
     if ids.is_empty() {
@@ -208,6 +210,7 @@ pub(crate) fn give_up(wanted: GiveUp) -> Result<()> {
     let all = store.list()?;
     let loss = Loss::new(&all, Damage::find(&store, &all)?, store.unreadable(&all)?);
     if loss.text.is_empty() {
+        info!("nothing is left to give up");
         return Ok(());
     }
     ensure!(

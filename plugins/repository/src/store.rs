@@ -9,6 +9,8 @@ use runbook_backup_core::words::list;
 use runbook_backup_core::{proof, time};
 use runbook_sdk::prelude::*;
 
+use crate::arrivals::Arrivals;
+
 pub(crate) const KIT: Kit = &[RESTIC_SCRIPT, include_str!("../scripts/repository.sh")];
 
 /// The host names of the records. No backup can have such a name.
@@ -88,11 +90,12 @@ impl Store<'_> {
     /// Returns the ids of the damaged snapshots, which restic has left out of the list `all`.
     pub(crate) fn unreadable(&self, all: &Snapshots) -> Result<Vec<String>> {
         let mut ids = BTreeSet::from_iter(self.0.site.lines(Job::new("look_snapshot_files"))?);
-        let known = all.0.iter().filter(|it| ids.remove(&it.id)).count();
-        ensure!(known > 0 || all.0.is_empty(), "restic lists none of the snapshots that it has just read");
-        if !ids.is_empty() {
-            // They may have arrived meanwhile.
-            self.list()?.0.iter().for_each(|it| _ = ids.remove(&it.id));
+        let unlisted = Vec::from_iter(all.0.iter().filter(|it| !ids.remove(&it.id)));
+        if !ids.is_empty() || !unlisted.is_empty() {
+            // Snapshots may have come and gone meanwhile.
+            let now = self.list()?;
+            ensure!(!unlisted.iter().any(|it| now.0.contains(it)), "restic's list of the snapshot files is incomplete");
+            now.0.iter().for_each(|it| _ = ids.remove(&it.id));
         }
         Ok(Vec::from_iter(ids))
     }
@@ -158,6 +161,11 @@ pub(crate) fn backups(all: &Snapshots) -> impl Iterator<Item = &Snapshot> {
 /// Returns the short ids of the snapshots that nights need, and that are gone. restic knows nothing of that need.
 pub(crate) fn lost_parts(all: &Snapshots) -> BTreeSet<String> {
     backups(all).flat_map(|it| all.lost_parts(it)).collect()
+}
+
+/// Returns the short ids of all that a repository should have, and hasn't: those parts, and snapshots of its last pull.
+pub(crate) fn owed(all: &Snapshots) -> BTreeSet<String> {
+    &lost_parts(all) | &Arrivals::of(all).vanished(all)
 }
 
 /// Names the nights that need one of these parts.
