@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use runbook_tests::{DockerHost, LAB_REGISTRY, Outcome, tests_dir};
+use runbook_tests::{DockerHost, LAB_REGISTRY, Outcome, tests_dir, wait_until};
 
+use crate::evening::sh;
 use crate::house::{House, PASSWORD, wipe, words};
 use crate::lives::home::{CHECK, FIRST, Home, SAVE};
 
@@ -294,4 +295,45 @@ fn the_night_after_a_power_cut_of_the_server_is_good_whenever_that_came() {
         home.job(CHECK, true);
         home.restic(FIRST, "check --read-data");
     }
+}
+
+/// Any other test's `sync` would save what the power cut must lose.
+#[test]
+fn a_power_cut_of_the_server_after_pruning_takes_no_data_of_earlier_nights() {
+    let mut home = Home::new(0, "keep = '2 daily'\nimages = 'none'");
+    home.sh("start notes; use notes 0");
+    home.init();
+    let night = |home: &mut Home| {
+        home.wait(24 * 60, "");
+        home.job(SAVE, true);
+    };
+    let megabytes = |home: &Home| sh(home.vault(), &format!("du -sm {FIRST} | cut -f 1")).parse::<u32>().expect("du");
+    // Each pack gets data that stay, and data that expire.
+    home.sh("mkdir /srv/notes/cache; cd /srv/notes/cache; head -c 280M /dev/urandom | split -b 256k -d -a 4");
+    night(&mut home);
+    let sums = "cat /srv/notes/cache/* | sha256sum";
+    let saved = home.sh(&format!("rm /srv/notes/cache/*[13579]; {sums}"));
+    // The fullest night would be kept otherwise.
+    home.wait(24 * 60, "");
+    home.run(&["exec", "compose-save.toml", "--yes", "--var", "accept=[\"notes\"]"]).ok();
+
+    sh(home.vault(), "sync -f /");
+    home.wait(24 * 60, "");
+    home.start_job(SAVE);
+    let is_repacked =
+        || sh(home.vault(), &format!("find {FIRST} -path '*/runbook-held/*' -links 1 || :")).lines().count() > 12;
+    wait_until("restic has removed the old packs", Duration::from_secs(300), is_repacked);
+    // This commits the removals, as the file system does after five seconds.
+    sh(home.vault(), "date > /srv/other; sync /srv/other");
+    home.house.lab.ssh_mut().host_mut("h2").cut_power();
+    assert_ne!(sh(home.vault(), &format!("find {FIRST}/data -type f -empty")), "", "the cut has lost nothing");
+
+    home.retry(SAVE);
+    home.restic(FIRST, "check --read-data");
+    night(&mut home);
+    home.job(CHECK, true);
+    assert!(megabytes(&home) < 200, "the room is free");
+    home.sh("cd /srv/notes; docker compose down; rm -r /srv/notes /var/cache/restic");
+    home.run(&["exec", "compose-host.toml"]).ok();
+    assert_eq!(home.sh(sums), saved);
 }

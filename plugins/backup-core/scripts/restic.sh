@@ -139,12 +139,51 @@ record_proof() { when_unlocked write_marker "$@"; }
 
 # forget_snapshots ID...: removes them, and then the data that no snapshot has any more.
 forget_snapshots() {
-  ! (when_unlocked restic forget --prune -- "$@") || return 0
-  grep -qi 'no space\|quota' "$scratch.said"
+  case $RESTIC_REPOSITORY in sftp:*) no_repack=--max-repack-size=0 ;; *) no_repack='' ;; esac
+  if (when_unlocked forget_and_prune ${no_repack:+"$no_repack"} -- "$@"); then
+    [ -z "$no_repack" ] || repack_over_sftp
+    return 0
+  fi
+  was_full
   # On a full disk, restic can write neither its lock nor its index.
   on_storage rm runbook-reserve || :
   when_unlocked restic forget -- "$@"
   when_unlocked restic prune --max-repack-size 0
+}
+
+forget_and_prune() { restic forget --prune "$@" > "$scratch.pruned"; }
+
+was_full() { grep -qi 'no space\|quota' "$scratch.said"; }
+
+# restic removes repacked packs before an SFTP server has flushed their successors, so a power cut would take data of
+# every night. Hard links hold them for that time. It's only done once a tenth, and 100 MB, are unused.
+repack_over_sftp() {
+  unused=$(grep '^unused size after prune: ' "$scratch.pruned") || return 0
+  # restic has just found all data in use, so the links of an attempt that was cut off can go.
+  storage_limit=86400
+  drop_held_packs
+  echo "$unused" | grep -qE '([0-9]{3}\.[0-9]* M|G|T)iB \([0-9]{2,}\.' || return 0
+  read_repository list packs > "$scratch.packs"
+  if ! on_storage "$(echo 'mkdir runbook-held'; sed -E 's|(..).*|ln data/\1/& runbook-held/&|' "$scratch.packs")" > /dev/null; then
+    echo "warning: the server makes no hard links, so run \`restic prune\` there to free the $unused"
+    drop_held_packs
+    return 0
+  fi
+  (when_unlocked restic prune) || was_full
+  progress 'waiting for the server to write its disk'
+  sleep 40
+  when_unlocked restic check
+  drop_held_packs
+}
+
+drop_held_packs() { on_storage "$(printf '%s\n' '-rm runbook-held/*' 'rmdir runbook-held')" > /dev/null 2>&1 || :; }
+
+# Puts the held packs back, for a rebuild of the index.
+return_held_packs() {
+  case $RESTIC_REPOSITORY in sftp:*) storage_limit=86400 ;; *) return 0 ;; esac
+  on_storage '-ls -1 runbook-held' > "$scratch.held" 2> /dev/null
+  links=$(sed -nE 's|^runbook-held/((..)[0-9a-f]*)$|-ln & data/\2/\1|p' "$scratch.held")
+  [ -z "$links" ] || on_storage "$links" > /dev/null 2>&1
 }
 
 # on_storage COMMAND ARG...: runs a command of sftp in the folder of a local or SFTP repository. It fails for others.
@@ -160,7 +199,7 @@ on_storage() (
     sftp:*) place=${place#sftp:}; folder=${place#*:} server=${place%%:*} ;;
     *) exit 1 ;;
   esac
-  printf 'cd "%s"\n%s\n' "$folder" "$*" | timeout 120 sftp -q -b - -- "$server"
+  printf 'cd "%s"\n%s\n' "$folder" "$*" | timeout "${storage_limit:-120}" sftp -q -b - -- "$server"
 )
 
 # Prints the free bytes on the repository's disk, unless its server doesn't tell them.
@@ -178,6 +217,7 @@ look_unflushed_files() {
 
 # The index is rebuilt first, since only these files show that it's needed. That drops the empty indexes.
 remove_unflushed_files() {
+  return_held_packs
   when_unlocked restic --no-cache rebuild-index
   for file in $(look_unflushed_files); do on_storage rm "$file" > /dev/null; done
 }

@@ -313,6 +313,7 @@ impl<'a> Repository<'a> {
         let batch = site.long_change(summary, site.kit, &[Job::new("forget_snapshots").args(ids)])?;
         let batch = batch.with(|change| change.done_when(are_gone).irreversible(CONSEQUENCE).alters([self.facet()]));
         for ended in batch.run()?.unwrap_or_default() {
+            ended.pass_on_warnings();
             ensure!(ended.code == 0, "old backups can't be removed: {}", restic_error(&ended));
         }
         Ok(())

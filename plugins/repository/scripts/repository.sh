@@ -115,6 +115,7 @@ set_snapshots_aside() {
 # Reads all data. If some are damaged, it prints `damaged`, and takes them out of the index. restic salvages the rest
 # of each damaged pack, and keeps a copy of it in the current folder.
 salvage_packs() {
+  return_held_packs
   restic --no-lock --no-cache list blobs > /dev/null || when_unlocked restic --no-cache repair index
   code=0
   (check_data --read-data) > /dev/null || code=$?

@@ -30,10 +30,9 @@ echo 'Defaults env_file=/etc/clock' > /etc/sudoers.d/clock
 touch /etc/clock
 ";
 
-/// Dates restic's snapshots by /etc/clock, and counts its starts. Before a power cut, it holds up the pruning.
+/// Dates restic's snapshots by /etc/clock, and counts its starts.
 const RESTIC: &str = r#"#!/bin/sh
 echo >> /run/starts
-while [ "$1" = forget ] && [ -e /run/cut ]; do sleep 1; done
 case $* in *--time=2001*) ;; backup*) set -- "$@" --time "$(date -f /etc/clock '+%F %T')" ;; esac
 "#;
 
@@ -230,7 +229,7 @@ impl Home {
 
     /// Starts the backup, and cuts the power of a machine some time after a start of restic.
     pub(crate) fn cut_power(&mut self, machine: &str, start: usize, delay: Duration) {
-        self.sh(": > /run/starts; touch /run/cut");
+        self.sh(": > /run/starts");
         [self.nas(), self.pi(), self.vault()].into_iter().for_each(|host| drop(sh(host, "sync -f /")));
         self.start_job(SAVE);
         let starts = || std::fs::read(self.nas().path("/run/starts")).map_or(0, |lines| lines.len());
@@ -244,7 +243,6 @@ impl Home {
         if is_nas {
             self.boot_nas();
         }
-        self.sh("rm -f /run/cut");
     }
 }
 
