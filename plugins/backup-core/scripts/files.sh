@@ -251,7 +251,8 @@ move_tree() (
       copy_owner_and_mode "$from" "$to"
       [ $# != 0 ] || move_at_once "$from/" "$to"
       for entry in "$from"/* "$from"/.[!.]* "$from"/..?*; do
-        case ${entry##*/} in lost+found | .runbook[-.]*) ;; *) move_tree "$entry" "$to/${entry##*/}" "$@" ;; esac
+        case ${entry##*/} in lost+found | .runbook-* | .runbook.new* | .runbook.before-* | .runbook.restored-*) continue ;; esac
+        move_tree "$entry" "$to/${entry##*/}" "$@"
       done
       [ -n "$stays" ] || rmdir "$from" 2> /dev/null || :
       return

@@ -33,11 +33,15 @@ fn replaced_data_are_kept_wherever_an_earlier_attempt_has_ended() {
 
 #[test]
 fn a_disk_stays_and_no_file_on_it_is_overwritten() {
-    let replace = |files| after("disk", files, "replace_data new disk disk/.runbook.old mark").unwrap();
-    assert_eq!(replace("new/a disk/.b"), "disk/.runbook.old/.b=disk/.b disk/a=new/a");
+    let replace = |files| after("disk", files, "replace_data new disk disk/.runbook.before-1 mark").unwrap();
+    assert_eq!(replace("new/a disk/.b"), "disk/.runbook.before-1/.b=disk/.b disk/a=new/a");
     assert_eq!(
-        replace("new/a disk/.runbook.old/a disk/a"),
-        "disk/.runbook.old/a.~1~=disk/.runbook.old/a disk/.runbook.old/a=disk/a disk/a=new/a"
+        replace("new/a disk/.runbook.before-1/a disk/a"),
+        "disk/.runbook.before-1/a.~1~=disk/.runbook.before-1/a disk/.runbook.before-1/a=disk/a disk/a=new/a"
+    );
+    assert_eq!(
+        replace("new/.runbook.toml disk/a"),
+        "disk/.runbook.before-1/a=disk/a disk/.runbook.toml=new/.runbook.toml"
     );
     assert_eq!(replace("mark new/b disk/a"), "disk/a=disk/a disk/b=new/b mark=mark");
 }
