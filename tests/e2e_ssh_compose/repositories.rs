@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use runbook_tests::{DockerHost, LAB_REGISTRY, Outcome, tests_dir, wait_until};
+use runbook_tests::{DockerHost, LAB_REGISTRY, LOGIN_FREE, Outcome, tests_dir};
 
 use crate::evening::sh;
 use crate::house::{House, PASSWORD, wipe, words};
@@ -319,21 +319,88 @@ fn a_power_cut_of_the_server_after_pruning_takes_no_data_of_earlier_nights() {
 
     sh(home.vault(), "sync -f /");
     home.wait(24 * 60, "");
-    home.start_job(SAVE);
-    let is_repacked =
-        || sh(home.vault(), &format!("find {FIRST} -path '*/runbook-held/*' -links 1 || :")).lines().count() > 12;
-    wait_until("restic has removed the old packs", Duration::from_secs(300), is_repacked);
+    home.job(SAVE, true);
+    let held = || sh(home.vault(), &format!("find {FIRST} -path '*/runbook-held-nas/*' -links 1")).lines().count();
+    assert!(held() > 12, "restic has removed the old packs");
+    // Another pruning follows at once.
+    home.run(&["exec", "compose-save.toml", "--yes"]).ok();
+    assert!(held() > 12);
     // This commits the removals, as the file system does after five seconds.
     sh(home.vault(), "date > /srv/other; sync /srv/other");
     home.house.lab.ssh_mut().host_mut("h2").cut_power();
     assert_ne!(sh(home.vault(), &format!("find {FIRST}/data -type f -empty")), "", "the cut has lost nothing");
 
-    home.retry(SAVE);
-    home.restic(FIRST, "check --read-data");
     night(&mut home);
+    home.restic(FIRST, "check --read-data");
+    for _ in 0..2 {
+        home.sh("touch -d yesterday /var/lib/runbook-backup/.runbook-held-nas");
+        night(&mut home);
+    }
     home.job(CHECK, true);
     assert!(megabytes(&home) < 200, "the room is free");
     home.sh("cd /srv/notes; docker compose down; rm -r /srv/notes /var/cache/restic");
     home.run(&["exec", "compose-host.toml"]).ok();
     assert_eq!(home.sh(sums), saved);
+}
+
+#[test]
+fn a_power_cut_of_the_server_leaves_a_night_although_only_one_is_kept() {
+    let mut home = Home::new(1, "keep = '1 last'\nimages = 'none'");
+    home.sh("start notes; use notes 0");
+    home.init();
+    // The tested night would stay.
+    let markers = format!("grep -oE '^[0-9a-f]{{8}}' | sed 's|.*|{FIRST}/snapshots/&*|' | xargs -I @ sh -c 'rm @'");
+    home.restic(FIRST, &format!("snapshots --host nas.proof | {markers}"));
+    let night = |home: &mut Home, number: u32| {
+        sh(home.vault(), "sync -f /");
+        home.wait(24 * 60, "");
+        let digest = home.sh(&format!("use notes {number}; digest notes"));
+        home.job(SAVE, true);
+        digest
+    };
+    let saved = night(&mut home, 1);
+    night(&mut home, 2);
+    sh(home.vault(), "date > /srv/other; sync /srv/other");
+    home.house.lab.ssh_mut().host_mut("h2").cut_power();
+    assert_ne!(sh(home.vault(), &format!("find {FIRST}/snapshots -type f -empty")), "", "the cut has lost nothing");
+
+    // The host doesn't survive it, either.
+    home.replace_nas();
+    home.run(&["exec", "compose-host.toml"]).code(1).stderr_has("repository-check.toml with `--var repair=true`");
+    let repair = ["exec", "repository-check.toml", "--yes", "--abandon", "--var"];
+    let asked = home.run(&[&repair[..], &["repair=true"]].concat()).code(1);
+    let code = asked.stderr.split(['`', ' ']).find(|it| it.starts_with("give_up=loss-")).expect("it names the night");
+    home.run(&[&repair[..], &[code]].concat()).ok();
+    home.run(&["exec", "compose-host.toml", "--abandon"]).ok();
+    assert_eq!(home.sh("digest notes"), saved);
+}
+
+#[test]
+fn a_power_cut_of_a_server_with_a_secret_address_spoils_no_later_night() {
+    let mut home = Home::new(0, "images = 'none'");
+    home.sh("start notes; use notes 0");
+    home.init();
+    home.house.env.write("address", format!("sftp:{LOGIN_FREE}@{}:{FIRST}", home.vault().address()));
+    home.house.env.write(
+        "files.toml",
+        r#"schema = 1
+           name = "files"
+           inventory = "hosts.toml"
+           inputs.address = { type = "secret", from = { file = "address" } }
+           inputs.key = { type = "secret", from = { env = "RESTIC_PASSWORD" } }
+           [[step]]
+           id = "saved"
+           uses = "backup/save"
+           on = "nas"
+           with = { repository = "{{ inputs.address }}", password = "{{ inputs.key }}", name = "files", paths = ["/srv/film"] }"#,
+    );
+    let saved = home.sh("head -c 20M /dev/urandom | tee /srv/film | sha256sum");
+    sh(home.vault(), "sync -f /");
+    home.run(&["exec", "files.toml"]).ok();
+    sh(home.vault(), "date > /srv/other; sync /srv/other");
+    home.house.lab.ssh_mut().host_mut("h2").cut_power();
+    assert_ne!(sh(home.vault(), &format!("find {FIRST}/data -type f -empty")), "", "the cut has lost nothing");
+
+    home.run(&["exec", "files.toml"]).ok();
+    assert_eq!(home.restic(FIRST, "dump --host files latest /srv/film | sha256sum"), saved);
 }

@@ -137,11 +137,12 @@ write_marker() {
 # record_proof OPTION...
 record_proof() { when_unlocked write_marker "$@"; }
 
-# forget_snapshots ID...: removes them, and then the data that no snapshot has any more.
+# forget_snapshots NAME ID...: removes them, and then the data that no snapshot has any more.
 forget_snapshots() {
-  case $RESTIC_REPOSITORY in sftp:*) no_repack=--max-repack-size=0 ;; *) no_repack='' ;; esac
-  if (when_unlocked forget_and_prune ${no_repack:+"$no_repack"} -- "$@"); then
-    [ -z "$no_repack" ] || repack_over_sftp
+  case $RESTIC_REPOSITORY in sftp:*) held=runbook-held-$1 ;; *) held='' ;; esac
+  shift
+  if (when_unlocked forget_and_prune ${held:+--max-repack-size=0} -- "$@"); then
+    if drop_held_packs; then repack_over_sftp; fi
     return 0
   fi
   was_full
@@ -149,6 +150,7 @@ forget_snapshots() {
   on_storage rm runbook-reserve || :
   when_unlocked restic forget -- "$@"
   when_unlocked restic prune --max-repack-size 0
+  drop_held_packs || :
 }
 
 forget_and_prune() { restic forget --prune "$@" > "$scratch.pruned"; }
@@ -156,33 +158,36 @@ forget_and_prune() { restic forget --prune "$@" > "$scratch.pruned"; }
 was_full() { grep -qi 'no space\|quota' "$scratch.said"; }
 
 # restic removes repacked packs before an SFTP server has flushed their successors, so a power cut would take data of
-# every night. Hard links hold them for that time. It's only done once a tenth, and 100 MB, are unused.
+# every night. Hard links in $held keep them until a later pruning. It's only done once a tenth, and 100 MB, are unused.
 repack_over_sftp() {
   unused=$(grep '^unused size after prune: ' "$scratch.pruned") || return 0
-  # restic has just found all data in use, so the links of an attempt that was cut off can go.
-  storage_limit=86400
-  drop_held_packs
   echo "$unused" | grep -qE '([0-9]{3}\.[0-9]* M|G|T)iB \([0-9]{2,}\.' || return 0
   read_repository list packs > "$scratch.packs"
-  if ! on_storage "$(echo 'mkdir runbook-held'; sed -E 's|(..).*|ln data/\1/& runbook-held/&|' "$scratch.packs")" > /dev/null; then
-    echo "warning: the server makes no hard links, so run \`restic prune\` there to free the $unused"
+  if ! on_storage "$(echo "mkdir $held"; sed -E "s|(..).*|ln data/\\1/& $held/&|" "$scratch.packs")" > /dev/null; then
+    echo "warning: ${unused#*: } stay unused, since making hard links on the server failed: run \`restic prune\` there"
     drop_held_packs
     return 0
   fi
-  (when_unlocked restic prune) || was_full
-  progress 'waiting for the server to write its disk'
-  sleep 40
-  when_unlocked restic check
-  drop_held_packs
+  # The next night needs room, too.
+  room=$(look_repository_room) || :
+  mkdir -p "${last_repack%/*}"
+  touch "$last_repack"
+  (when_unlocked restic prune ${room:+"--max-repack-size=$((room / 2))"}) || was_full
+  touch "$last_repack"
 }
 
-drop_held_packs() { on_storage "$(printf '%s\n' '-rm runbook-held/*' 'rmdir runbook-held')" > /dev/null 2>&1 || :; }
+# It's called once restic has found all data in use. It fails within an hour of a repack: some servers flush late.
+drop_held_packs() {
+  last_repack=/var/lib/runbook-backup/.$held storage_limit=86400
+  [ -n "$held" ] && [ -z "$(find "$last_repack" -mmin -60 ! -newer "$scratch.said" 2> /dev/null)" ] || return
+  on_storage "$(printf '%s\n' "-rm $held/*" "rmdir $held")" > /dev/null 2>&1 || :
+}
 
 # Puts the held packs back, for a rebuild of the index.
 return_held_packs() {
   case $RESTIC_REPOSITORY in sftp:*) storage_limit=86400 ;; *) return 0 ;; esac
-  on_storage '-ls -1 runbook-held' > "$scratch.held" 2> /dev/null
-  links=$(sed -nE 's|^runbook-held/((..)[0-9a-f]*)$|-ln & data/\2/\1|p' "$scratch.held")
+  on_storage '-ls -1 runbook-held-*/*' > "$scratch.held" 2> /dev/null
+  links=$(sed -nE 's|^runbook-held-[^/]*/((..)[0-9a-f]*)$|-ln & data/\2/\1|p' "$scratch.held")
   [ -z "$links" ] || on_storage "$links" > /dev/null 2>&1
 }
 

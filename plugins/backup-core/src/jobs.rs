@@ -115,13 +115,13 @@ pub struct Ended {
 }
 
 impl Ended {
-    /// Returns the end of its error output, or `None` if it has succeeded.
+    /// Returns the end of its error output, with advice on a damaged repository, or `None` if it has succeeded.
     pub fn failure(&self) -> Option<String> {
         let errors: Vec<&str> = self.errors.iter().map(|line| line.trim()).filter(|line| !line.is_empty()).collect();
         match (self.code, errors.as_slice()) {
             (0, _) => None,
             (code, []) => Some(format!("exit code {code}")),
-            (_, errors) => Some(errors[errors.len().saturating_sub(4)..].join("\n")),
+            (_, errors) => Some(crate::restic::with_advice(errors[errors.len().saturating_sub(4)..].join("\n"))),
         }
     }
 

@@ -132,10 +132,15 @@ impl<'a> Repository<'a> {
         }
     }
 
+    /// True for an SFTP server, and for a secret address.
+    pub fn may_be_on_sftp(&self) -> bool {
+        ["sftp:", "<secret "].iter().any(|it| self.key.repository.to_string().starts_with(it))
+    }
+
     /// True if it has the empty files that a power cut of an SFTP server leaves, since restic doesn't flush there. If the
     /// server doesn't list them, the nightly check still finds them.
     fn has_unflushed_files(&self) -> Result<bool> {
-        if !self.key.repository.to_string().starts_with("sftp:") {
+        if !self.may_be_on_sftp() {
             return Ok(false);
         }
         let looked = self.site.look_at([Job::new("look_unflushed_files")]).if_known()?;
@@ -309,8 +314,9 @@ impl<'a> Repository<'a> {
     /// Removes snapshots for good.
     pub fn forget(&self, summary: String, ids: &[&str]) -> Result<()> {
         let site = &self.site;
+        let job = Job::new("forget_snapshots").arg(&self.key.name).args(ids);
         let are_gone = site.look_command(site.kit, &[Job::new("look_snapshots_are_gone").args(ids)])?;
-        let batch = site.long_change(summary, site.kit, &[Job::new("forget_snapshots").args(ids)])?;
+        let batch = site.long_change(summary, site.kit, &[job])?;
         let batch = batch.with(|change| change.done_when(are_gone).irreversible(CONSEQUENCE).alters([self.facet()]));
         for ended in batch.run()?.unwrap_or_default() {
             ended.pass_on_warnings();

@@ -17,6 +17,17 @@ pub fn is_at_least(line: &str, minor: u32) -> bool {
     numbers.ge([0, minor])
 }
 
+/// Adds the remedy if restic says that an index is unreadable, which keeps it from reading any snapshot.
+pub(crate) fn with_advice(said: String) -> String {
+    if !said.lines().any(|line| line.contains("<index/") && line.contains("invalid data returned")) {
+        return said;
+    }
+    format!(
+        "{said}\nThe repository's index is damaged, as after a power cut of its server. To rebuild it, run \
+         repository-check.toml with `--var repair=true`"
+    )
+}
+
 /// The words with which S3 and REST servers refuse a login. restic has no exit code for that.
 const REFUSALS: [&str; 5] =
     ["(401)", "(403)", "Access Denied", "Access Key Id you provided", "request signature we calculated"];

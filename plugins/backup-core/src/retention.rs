@@ -119,6 +119,14 @@ struct Dated<'a> {
 }
 
 impl Policy {
+    /// Keeps at least two nights, for a server on which a power cut can still take the newest.
+    pub fn keep_a_spare(&mut self) {
+        if self.0.values().all(|count| *count < 2) {
+            runbook_sdk::info!("the last two backups stay, since restic doesn't flush the newest over SFTP");
+            self.0.insert(Rule::Last, 2);
+        }
+    }
+
     /// Finds the nights that can be removed, and says why others stay. `all` are those of the name, whatever their tags.
     pub fn removable<'a>(
         &self,

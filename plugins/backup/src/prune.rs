@@ -19,7 +19,7 @@ pub(crate) struct Pruned {
 }
 
 pub(crate) fn converge(input: Prune) -> Result<Pruned> {
-    let policy: Policy = input.keep.parse().map_err(|why| Error::invalid(format!("keep: {why}")))?;
+    let mut policy: Policy = input.keep.parse().map_err(|why| Error::invalid(format!("keep: {why}")))?;
     let machine = Machine::target("host")?;
     let mut repository = Backups::new(&machine, input.key(), &input.tags);
     repository.repository.site.reads = vec!["elsewhere".to_owned()];
@@ -27,6 +27,9 @@ pub(crate) fn converge(input: Prune) -> Result<Pruned> {
         return Ok(Pruned { removed: Vec::new(), kept: Vec::new() });
     }
     let name = &input.name;
+    if repository.may_be_on_sftp() && !input.only_if_full {
+        policy.keep_a_spare();
+    }
     let expects_backup = repository.is_about_to_change()?;
     // It may be the name of a Docker host's stack.
     let [listed] =

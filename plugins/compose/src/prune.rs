@@ -34,13 +34,16 @@ pub(crate) struct Pruned {
 }
 
 pub(crate) fn converge(wanted: Wanted) -> Result<Pruned> {
-    let policy: Policy = wanted.keep.parse().map_err(|why| Error::invalid(format!("keep: {why}")))?;
+    let mut policy: Policy = wanted.keep.parse().map_err(|why| Error::invalid(format!("keep: {why}")))?;
     let machine = Machine::target("host")?;
     let (host, is_outdated) = Site::even_in_a_plan(&machine, kit::RESTIC)?;
     let repository = Repository::new(&host, wanted.key());
     let name = &wanted.name;
     if wanted.only_if_full && !repository.is_full()? {
         return Ok(Pruned::default());
+    }
+    if repository.may_be_on_sftp() && !wanted.only_if_full {
+        policy.keep_a_spare();
     }
     let expects_backup = repository.is_about_to_change()?;
     let [listed] = repository.site.look_with(kit::RESTIC, [Repository::snapshots_job()])?;
