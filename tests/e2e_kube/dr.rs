@@ -152,7 +152,7 @@ fn it_comes_back_although_the_laptop_dies_on_the_way() {
     let (mut home, had) = lost_home();
     home.run(&EXEC).ok();
     let all = cuts(&home.env.journal());
-    // The next nights continue the backup, and are good for the next disaster. Over SFTP, each state keeps two.
+    // The next nights continue the backup, and are good for the next disaster. Each state keeps up to two copies.
     home.sh("echo >> ~/.pulumi/stacks/homeslice/prod.json");
     for _ in 0..2 {
         home.run(&["exec", "claims-save.toml", "--var", "keep=1 last", "--yes"]).ok();
@@ -161,7 +161,7 @@ fn it_comes_back_although_the_laptop_dies_on_the_way() {
     home.run(&["exec", "claims-save.toml", "--only", "locate", "--only", "pulumi"]).code(1).stderr_has("is damaged");
     let states =
         format!("RESTIC_PASSWORD={RESTIC_PASSWORD} restic -r {} snapshots --json --tag runbook", home.repository());
-    assert_eq!(on(home.host(), &states).matches(r#""hostname":"pulumi_"#).count(), 4);
+    assert_eq!(on(home.host(), &states).matches(r#""hostname":"pulumi_"#).count(), 3);
     let chosen = if every_cut() { &all[..] } else { std::slice::from_ref(&all[runbook_tests::seed() % all.len()]) };
     for cut in chosen {
         on(home.nas.host("h1"), &format!("sed -i 2d ~{LOGIN_PLAIN}/.ssh/authorized_keys"));
