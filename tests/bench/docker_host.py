@@ -42,6 +42,7 @@ mount -t proc proc proc
 mount -t sysfs -o ro sysfs sys
 mount --rbind /sys/fs/cgroup sys/fs/cgroup
 mount --rbind /dev dev
+mount -o remount,bind,ro dev
 mount --bind -o ro /var/lib/dpkg var/lib/dpkg
 mount --bind "$backup" backup
 touch bench/compose bench/restic run/restic-starts

@@ -127,7 +127,7 @@ fn a_restore_that_is_cut_off_goes_on_and_a_keyfile_is_asked_for() {
     let had = state(&home);
     let key = home.sh(&format!(
         "export BORG_PASSPHRASE='{PASSWORD}' BORG_REPO=/mnt/b BORG_BASE_DIR=/root/lost; hostname old\n\
-         borg init -e keyfile >&2; borg create ::old-2026-12-24 /srv/app /srv/wiki; borg key export :: /dev/stdout\n\
+         borg init -e keyfile >&2; borg create ::old-2026-12-24 /srv/app /srv/wiki; borg key export\n\
          rm -r /srv/app /srv/wiki /root/lost"
     ));
     inspect(&home, "/mnt/b", &["--password-file", "password"]).code(1).stderr_has("borg key export");

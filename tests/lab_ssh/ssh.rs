@@ -22,6 +22,7 @@ fn hosts_have_file_systems_of_their_own_and_count_what_comes() {
     let h1 = lab.host("h1");
     assert_eq!((h1.connections(), h1.logins(), h1.sessions()), (1, 1, 1));
     assert_eq!(lab.host("h2").connections(), 0);
+    ssh(&lab, "h1", "touch /dev/runbook-lab-probe && rm /dev/runbook-lab-probe").code(1).stderr_has("Read-only");
 
     let boot = ssh(&lab, "h1", "cat /proc/sys/kernel/random/boot_id").ok().stdout;
     lab.host_mut("h1").reboot();

@@ -242,7 +242,8 @@ impl Machine {
             devices = if systemd {
                 format!("{}\n{SYSTEMD_MOUNTS}", self.groups())
             } else {
-                "for d in proc sys dev; do mount --rbind /$d $d; done".to_owned()
+                // Devices can be written to, but not replaced, as by a program that saves to `/dev/stdout` with a rename.
+                "for d in proc sys dev; do mount --rbind /$d $d; done; mount -o remount,bind,ro dev".to_owned()
             },
             exec = match (systemd, self.spec.containers) {
                 (true, true) => format!("{OWN_ROOT}\n{SYSTEMD}"),
