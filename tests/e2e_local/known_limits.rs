@@ -80,6 +80,38 @@ fn output_is_searched_for_secrets_of_four_characters_or_more() {
 }
 
 #[test]
+fn a_secret_that_is_one_of_the_runs_own_words_is_not_hidden_and_breaks_no_undo() {
+    // The words of the tokens, of the journal, of a plugin's script, and of this runbook.
+    for word in ["secret", "password", "change", "path", "undo", "other", "here", "wombat", "quokka"] {
+        let env = TestEnv::new().var("SECRET", word);
+        env.write("wombat", "old");
+        write(
+            &env,
+            r#"[inputs.password]
+type = "secret"
+from = { env = "SECRET" }
+[[step]]
+id = "quokka"
+uses = "core/file"
+on = "here"
+with = { path = "DIR/wombat", content = "{{ inputs.password }}" }
+[[step]]
+id = "script"
+uses = "core/script"
+on = "here"
+with = { script = "echo made > DIR/made", undo = "rm DIR/made", env = { P = "{{ inputs.password }}" } }
+"#,
+        );
+        env.run(&["exec", "x.toml"]).ok().stderr_has("`password` is an ordinary word");
+        assert_eq!([read(&env, "wombat"), read(&env, "made")], [word, "made\n"]);
+        env.run(&["undo", "--yes"]).ok();
+        assert_eq!([read(&env, "wombat"), read(&env, "made")], ["old", ""], "{word}");
+    }
+    assert!(journal_of("backup", "echo is $S").contains("is backup"));
+    assert!(!journal_of("wombat", "echo is $S").contains("wombat"));
+}
+
+#[test]
 fn a_secret_that_a_program_has_transformed_is_not_recognized() {
     let journal = journal_of("first-half/second-half", "echo $S; echo $S | tr a-z b-za; echo $S | cut -d / -f 2");
     assert!(!journal.contains("first-half"), "{journal}");

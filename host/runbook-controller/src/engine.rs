@@ -93,7 +93,7 @@ impl SessionStart {
     pub(crate) fn build(mut self, mut session: Session, frontend: &Frontend) -> Result<EngineParts, ControllerError> {
         session.inventory.add_changed_addresses(&self.past);
         let header = SessionHeader { edits: self.edits, force: self.force, ..session.header() };
-        let redactor = Redactor::new(&session.secrets.0);
+        let redactor = Redactor::new(&session.hidden_secrets());
         let options = Options {
             verb: self.verb,
             only: session.only.clone(),

@@ -3,6 +3,7 @@
 //! Nothing here connects to a target.
 
 mod foresight;
+mod hidden;
 mod repositories;
 mod selection;
 
@@ -15,7 +16,6 @@ use runbook_engine::scope::Inputs;
 use runbook_language::expr::{ExprError, Scope};
 use runbook_language::plan::{InputType, On, Runbook, Step, Uses};
 use runbook_model::event::PluginPin;
-use runbook_model::redact::MIN_SECRET_CHARS;
 use runbook_traits::backend::Secrets;
 use serde_json::Value;
 
@@ -142,14 +142,6 @@ pub(crate) async fn prepare_loaded(
     }
 
     let mut secrets = resolved.secrets;
-    for (name, value) in &secrets {
-        if value.chars().count() < MIN_SECRET_CHARS {
-            tracing::warn!(
-                target: "runbook::session",
-                "secret `{name}` is shorter than {MIN_SECRET_CHARS} characters: it is not looked for in outputs"
-            );
-        }
-    }
     inputs::sops::add_single_values(&runbook.inputs, &mut secrets);
     let (inputs, mut inventory) =
         inventory::build(&runbook, resolved.values, &mut secrets, folder, home).map_err(|error| invalid(&error))?;
@@ -157,7 +149,7 @@ pub(crate) async fn prepare_loaded(
         job.adapt(&mut inventory);
     }
     inventory.add_root_passwords(inputs::supplied_secrets(), &mut secrets);
-    Ok(Session {
+    let session = Session {
         runbook,
         catalog: Arc::new(catalog),
         inputs,
@@ -166,7 +158,9 @@ pub(crate) async fn prepare_loaded(
         inventory,
         only: selection.only,
         from: selection.from,
-    })
+    };
+    session.warn_of_visible_secrets();
+    Ok(session)
 }
 
 fn invalid(error: &ExprError) -> ControllerError {

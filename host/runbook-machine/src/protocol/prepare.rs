@@ -57,7 +57,8 @@ pub(crate) fn prepare(command: &Command, secrets: &Secrets) -> Result<PreparedCo
         no_nul(word.as_bytes(), "argv")?;
         if secrets.0.keys().any(|name| word.contains(&redact::token(name))) {
             return Err(CallError::Denied(
-                "a secret in argv: arguments are visible to every user of the machine; use env, stdin or a file"
+                "a secret in argv: arguments are visible to every user of the machine; use env, stdin or a file. \
+                 If the secret is also a name there, such as a folder's, change the secret"
                     .to_owned(),
             ));
         }

@@ -1,0 +1,49 @@
+//! Chooses the secrets that are searched for in answers and records.
+
+use std::collections::BTreeMap;
+
+use runbook_model::redact::{MIN_SECRET_CHARS, is_own_word};
+use serde_json::json;
+
+use super::Session;
+use crate::standard;
+use crate::steps::walk;
+
+impl Session {
+    /// Returns the secrets that can be hidden without hiding the run's own words.
+    pub(crate) fn hidden_secrets(&self) -> BTreeMap<String, String> {
+        let mut secrets = self.secrets.0.clone();
+        secrets.retain(|_, value| value.chars().count() >= MIN_SECRET_CHARS && !is_own_word(value, self.own_texts()));
+        secrets
+    }
+
+    /// Warns of the other secrets.
+    pub(super) fn warn_of_visible_secrets(&self) {
+        let hidden = self.hidden_secrets();
+        for (name, value) in self.secrets.0.iter().filter(|(name, _)| !hidden.contains_key(*name)) {
+            let why = match value.chars().count() < MIN_SECRET_CHARS {
+                true => format!("shorter than {MIN_SECRET_CHARS} characters"),
+                false => "an ordinary word".to_owned(),
+            };
+            tracing::warn!(target: "runbook::session", "secret `{name}` is {why}: it is not looked for in outputs");
+        }
+    }
+
+    /// Returns the names and scripts that the run uses. Other people's plugins don't count, since one with a
+    /// dictionary would get to see such secrets.
+    fn own_texts(&self) -> impl Iterator<Item = Vec<u8>> {
+        let plugins = std::iter::once_with(|| self.catalog.plugins_of(&self.runbook)).flatten();
+        let plugins = plugins.filter_map(|name| standard::find(&name)?.own.inflate().ok());
+        std::iter::once_with(|| self.own_names()).chain(plugins)
+    }
+
+    /// Leaves out the defaults of inputs and the passwords of hosts, which may be secrets.
+    fn own_names(&self) -> Vec<u8> {
+        let Self { runbook, inputs, inventory, .. } = self;
+        let mut names = vec![json!([runbook.name, runbook.file, inputs.values, inputs.vars])];
+        names.push(json!([inventory.folder, inventory.home, Vec::from_iter(inventory.clusters.keys())]));
+        names.extend(inventory.hosts.values().map(|host| json!([host.name, host.addresses, host.user, host.vars])));
+        walk(runbook, &mut |step| names.push(json!([step.id, step.with])));
+        json!(names).to_string().into_bytes()
+    }
+}
