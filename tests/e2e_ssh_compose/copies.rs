@@ -61,6 +61,12 @@ fn the_second_copy_outlives_a_host_that_deletes_all_that_it_can_reach() {
     job(&house, "repository-copy", true);
     env.run(&["status", "--refresh"]).ok();
 
+    let (keys, other) = (format!("/home/{LOGIN_FREE}/restic/keys"), "--new-password-file /etc/passwd");
+    sh(vault, &format!("cp -a {keys} /root; RESTIC_PASSWORD={PASSWORD} restic -r {keys}/.. key passwd {other}"));
+    sh(vault, &format!("chown -R {LOGIN_FREE} {keys}"));
+    env.run(&["status", "--refresh"]).code(10).stdout_has("for its job").stdout_has("\n  runbook schedule --update");
+    sh(vault, &format!("rm -r {keys}; mv /root/keys {keys}"));
+
     // Each copy mends the other, although the original has changed.
     docker.sudo("head -c 3M /dev/urandom > /srv/photos/data/cat");
     let (first, repair) = (format!("/home/{LOGIN_FREE}/restic"), ["--var", "repair=true", "--yes"]);

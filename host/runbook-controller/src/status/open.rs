@@ -31,6 +31,8 @@ pub(crate) struct OpenedRepository {
     pub(super) is_shared_copy: bool,
     /// True if the host that opens it couldn't be reached.
     pub(super) is_host_down: bool,
+    /// True if it was opened with the secrets of a job.
+    pub(super) is_of_job: bool,
     pub(super) is_off_site: bool,
     /// True if it's on the host that writes to it.
     pub(super) is_on_its_host: bool,

@@ -49,7 +49,8 @@ pub(super) async fn refresh(
                 Some(opened) => opened,
                 None => open_from_here(&file, &vars, job, &quiet).await?,
             };
-            for new in opened.into_iter().chain(used.values().map(|(it, _)| it.clone())) {
+            for mut new in opened.into_iter().chain(used.values().map(|(it, _)| it.clone())) {
+                new.is_of_job = job.is_some();
                 all.extend((!all.iter().any(|it| it.name == new.name)).then_some(new));
             }
         }
@@ -165,8 +166,13 @@ pub(super) fn judge(evidence: &Evidence, verdict: &mut Verdict) -> Vec<Repositor
 
 /// Says what is wrong with a repository that has an error, and which command may help.
 fn remedy(it: &OpenedRepository, verdict: &Verdict) -> (&'static str, String) {
-    let is_refused = it.error.iter().any(|why| why.contains("can't log in to the repository's server"));
-    match it.checked_by.as_ref().filter(|_| !is_refused) {
+    let says = |words: &str| it.error.iter().any(|why| why.contains(words));
+    let is_wrong_password = says("the password does not open");
+    match it.checked_by.as_ref().filter(|_| !is_wrong_password && !says("can't log in to the repository's server")) {
+        _ if is_wrong_password && it.is_of_job => (
+            "doesn't open for its job. If you have changed the password, update the jobs",
+            verdict.folder_command("schedule", "--update"),
+        ),
         _ if it.is_host_down => {
             ("wasn't opened. If a host was replaced, update the jobs", verdict.folder_command("schedule", "--update"))
         }
