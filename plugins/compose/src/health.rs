@@ -82,7 +82,7 @@ pub(crate) fn poll(timeout: Period, mut look: impl FnMut() -> Result<Option<Stri
         }
         run::doing(&format!("waiting: {what}"));
         let pause = (waited / 10).clamp(Duration::from_millis(400), Duration::from_secs(10));
-        run::pause(pause.into())?;
+        run::pause(pause.into()).context(what)?;
         paused += pause;
     }
     Ok(())
@@ -111,6 +111,13 @@ mod tests {
         assert_eq!(Health::after(&web, Period::seconds(5), 105.6), Health::Well);
         let crashed = container(json!({ "name": "web", "status": "exited", "exit_code": 3 }));
         assert_eq!(Health::of(&crashed), Health::Dead("web has ended with exit code 3".into()));
+    }
+
+    #[test]
+    fn a_check_that_cannot_wait_names_what_it_found() {
+        let waits = |_: Value| poll(Period::minutes(5), || Ok(Some("web is unhealthy".to_owned())));
+        let error = runbook_sdk::fake::World::new().plan(waits, json!({})).outputs.unwrap_err();
+        assert!(error.message().starts_with("web is unhealthy: "), "{error}");
     }
 
     #[test]
