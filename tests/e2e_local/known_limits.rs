@@ -82,7 +82,7 @@ fn output_is_searched_for_secrets_of_four_characters_or_more() {
 #[test]
 fn a_secret_that_is_one_of_the_runs_own_words_is_not_hidden_and_breaks_no_undo() {
     // The words of the tokens, of the journal, of a plugin's script, and of this runbook.
-    for word in ["secret", "password", "change", "path", "undo", "other", "here", "wombat", "quokka"] {
+    for word in ["secret", "password", "change", "path", "undo", "other", "here", "wombat", "quokka2"] {
         let env = TestEnv::new().var("SECRET", word);
         env.write("wombat", "old");
         write(
@@ -91,7 +91,7 @@ fn a_secret_that_is_one_of_the_runs_own_words_is_not_hidden_and_breaks_no_undo()
 type = "secret"
 from = { env = "SECRET" }
 [[step]]
-id = "quokka"
+id = "quokka2"
 uses = "core/file"
 on = "here"
 with = { path = "DIR/wombat", content = "{{ inputs.password }}" }
@@ -102,7 +102,7 @@ on = "here"
 with = { script = "echo made > DIR/made", undo = "rm DIR/made", env = { P = "{{ inputs.password }}" } }
 "#,
         );
-        env.run(&["exec", "x.toml"]).ok().stderr_has("`password` is an ordinary word");
+        env.run(&["exec", "x.toml"]).ok().stderr_has("`password` is a name or an ordinary word");
         assert_eq!([read(&env, "wombat"), read(&env, "made")], [word, "made\n"]);
         env.run(&["undo", "--yes"]).ok();
         assert_eq!([read(&env, "wombat"), read(&env, "made")], ["old", ""], "{word}");

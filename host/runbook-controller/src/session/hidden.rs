@@ -13,8 +13,17 @@ impl Session {
     /// Returns the secrets that can be hidden without hiding the run's own words.
     pub(crate) fn hidden_secrets(&self) -> BTreeMap<String, String> {
         let mut secrets = self.secrets.0.clone();
-        secrets.retain(|_, value| value.chars().count() >= MIN_SECRET_CHARS && !is_own_word(value, self.own_texts()));
+        secrets.retain(|_, value| {
+            value.chars().count() >= MIN_SECRET_CHARS && !self.is_key(value) && !is_own_word(value, self.own_texts())
+        });
         secrets
+    }
+
+    /// True if a value is part of a name by which the journal knows a host, cluster or step.
+    fn is_key(&self, value: &str) -> bool {
+        let mut found = self.inventory.hosts.keys().chain(self.inventory.clusters.keys()).any(|it| it.contains(value));
+        walk(&self.runbook, &mut |step| found |= step.id.contains(value));
+        found
     }
 
     /// Warns of the other secrets.
@@ -23,7 +32,7 @@ impl Session {
         for (name, value) in self.secrets.0.iter().filter(|(name, _)| !hidden.contains_key(*name)) {
             let why = match value.chars().count() < MIN_SECRET_CHARS {
                 true => format!("shorter than {MIN_SECRET_CHARS} characters"),
-                false => "an ordinary word".to_owned(),
+                false => "a name or an ordinary word".to_owned(),
             };
             tracing::warn!(target: "runbook::session", "secret `{name}` is {why}: it is not looked for in outputs");
         }
@@ -41,9 +50,9 @@ impl Session {
     fn own_names(&self) -> Vec<u8> {
         let Self { runbook, inputs, inventory, .. } = self;
         let mut names = vec![json!([runbook.name, runbook.file, inputs.values, inputs.vars])];
-        names.push(json!([inventory.folder, inventory.home, Vec::from_iter(inventory.clusters.keys())]));
-        names.extend(inventory.hosts.values().map(|host| json!([host.name, host.addresses, host.user, host.vars])));
-        walk(runbook, &mut |step| names.push(json!([step.id, step.with])));
+        names.push(json!([inventory.folder, inventory.home]));
+        names.extend(inventory.hosts.values().map(|host| json!([host.addresses, host.user, host.vars])));
+        walk(runbook, &mut |step| names.push(step.with.clone()));
         json!(names).to_string().into_bytes()
     }
 }
