@@ -79,17 +79,20 @@ fn output_is_searched_for_secrets_of_four_characters_or_more() {
     assert!(journal.contains("is \u{27E6}secret:s\u{27E7}") && !journal.contains("q7z!"), "{journal}");
 }
 
-#[test]
-fn a_secret_that_is_one_of_the_runs_own_words_is_not_hidden_and_breaks_no_undo() {
-    // The words of the tokens, of the journal, of a plugin's script, and of this runbook.
-    for word in ["secret", "password", "change", "path", "undo", "other", "here", "wombat", "quokka2"] {
-        let env = TestEnv::new().var("SECRET", word);
-        env.write("wombat", "old");
-        write(
-            &env,
-            r#"[inputs.password]
+/// Makes a file and runs a script with this password, with a kill and a resume. Returns the output of the resume.
+fn resumed_with_password(password: &str) -> (TestEnv, Outcome) {
+    let env = TestEnv::new().var("SECRET", password);
+    env.write("wombat", "old");
+    write(
+        &env,
+        r#"[inputs.password]
 type = "secret"
 from = { env = "SECRET" }
+[[step]]
+id = "new"
+uses = "core/file"
+on = "here"
+with = { path = "DIR/emu-77", content = "new" }
 [[step]]
 id = "quokka2"
 uses = "core/file"
@@ -99,13 +102,72 @@ with = { path = "DIR/wombat", content = "{{ inputs.password }}" }
 id = "script"
 uses = "core/script"
 on = "here"
-with = { script = "echo made > DIR/made", undo = "rm DIR/made", env = { P = "{{ inputs.password }}" } }
+with = { script = "echo made >> DIR/made", undo = "rm -f DIR/made", env = { P = "{{ inputs.password }}" } }
 "#,
-        );
-        env.run(&["exec", "x.toml"]).ok().stderr_has("`password` is a name or an ordinary word");
-        assert_eq!([read(&env, "wombat"), read(&env, "made")], [word, "made\n"]);
-        env.run(&["undo", "--yes"]).ok();
-        assert_eq!([read(&env, "wombat"), read(&env, "made")], ["old", ""], "{word}");
+    );
+    assert_eq!(env.run(&["exec", "x.toml", "--drill-kill", "script:1:after"]).signal, Some(9), "{password}");
+    let out = env.run(&["resume"]).ok();
+    assert_eq!([read(&env, "wombat"), read(&env, "made")], [password, "made\n"]);
+    (env, out)
+}
+
+fn assert_undone(env: &TestEnv, password: &str) {
+    env.run(&["undo", "--yes"]).ok();
+    assert_eq!(["wombat", "made", "emu-77"].map(|name| read(env, name)), ["old", "", ""], "{password}");
+}
+
+#[test]
+fn a_secret_that_the_journal_has_by_chance_breaks_no_resume_or_undo() {
+    let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("Linux");
+    let today = Command::new("date").args(["-u", "+%Y"]).output().expect("date").stdout;
+    let year = String::from_utf8_lossy(&today);
+    for password in ["step_started", "intended", "sha256", "elapsed_us", "pipeline", &boot_id[..8], year.trim()] {
+        assert_undone(&resumed_with_password(password).0, password);
+    }
+}
+
+#[test]
+fn an_undo_stops_at_a_file_with_a_secret_in_its_name() {
+    let (env, _) = resumed_with_password("emu-77");
+    let out = env.run(&["undo", "--yes"]).code(5).stderr_has("`password` is part of its name");
+    assert!(!out.stderr.contains("emu-77"), "{out}");
+    assert_eq!(["wombat", "made", "emu-77"].map(|name| read(&env, name)), ["old", "", "new"]);
+}
+
+#[test]
+fn no_file_is_written_under_a_name_in_which_a_secret_was_hidden() {
+    let env = TestEnv::new().var("SECRET", "emu-77");
+    write(
+        &env,
+        r#"[inputs.password]
+type = "secret"
+from = { env = "SECRET" }
+[[step]]
+id = "ask"
+trusted = true
+uses = "core/script"
+on = "here"
+with = { script = "printf emu-%s 77", env = { P = "{{ inputs.password }}" } }
+[[step]]
+id = "file"
+uses = "core/file"
+on = "here"
+with = { path = "DIR/made/{{ steps.ask.outputs.stdout }}", content = "new" }
+"#,
+    );
+    std::fs::create_dir(env.work().join("made")).expect("our own folder");
+    let out = env.run(&["exec", "x.toml"]).stderr_has("`password` is part of the name");
+    assert_ne!(out.code, Some(0), "{out}");
+    assert_eq!(std::fs::read_dir(env.work().join("made")).expect("a folder").count(), 0);
+}
+
+#[test]
+fn a_secret_that_is_one_of_the_runs_own_words_is_not_hidden_and_breaks_no_undo() {
+    // The words of the tokens, of a plugin, and of this runbook.
+    for word in ["secret", "password", "change", "path", "undo", "other", "here", "wombat", "quokka2"] {
+        let (env, out) = resumed_with_password(word);
+        out.stderr_has("`password` is a name or an ordinary word");
+        assert_undone(&env, word);
     }
     assert!(journal_of("backup", "echo is $S").contains("is backup"));
     assert!(!journal_of("wombat", "echo is $S").contains("wombat"));

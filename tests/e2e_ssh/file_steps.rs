@@ -66,8 +66,11 @@ fn a_run_that_is_killed_among_them_comes_to_the_same_end() {
     let places =
         of_changes.map(|record| format!("@{}", record.seq)).chain(["conf:1", "data:1:after"].map(str::to_owned));
     for place in places {
-        env.cut_and_resume(&["exec", "x.toml"], &place);
-        assert_as_before(&lab, &after);
+        // On a busy computer, the run's end can reach the journal in one write with its last change. Such a run is
+        // finished, and its lock stays until the next session.
+        if env.cut_and_resume(&["exec", "x.toml"], &place) {
+            assert_as_before(&lab, &after);
+        }
         env.run(&["undo"]).ok();
         assert_as_before(&lab, &before);
     }

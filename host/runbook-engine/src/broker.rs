@@ -7,6 +7,7 @@
 mod change;
 mod deferred;
 mod doubt;
+mod hidden_names;
 mod mounts;
 mod notes;
 mod planning;
@@ -43,6 +44,7 @@ use quorum_check::QuorumTurn;
 
 pub(crate) use change::{ChangeRequest, expect_success};
 pub(crate) use deferred::DeferredChange;
+pub(crate) use hidden_names::secret_in_name;
 pub(crate) use result::AttemptResult;
 pub(crate) use undo_state::StateDigest;
 

@@ -81,7 +81,7 @@ fn lines(criterion: &mut Criterion) {
     }
 }
 
-fn clean_and_encode(record: Record, redactor: &Redactor) -> (Record, Vec<u8>) {
+fn clean_and_encode(record: Record, redactor: &Redactor) -> (Option<Record>, Vec<u8>) {
     let mut line = Vec::new();
     (journal::encode_clean(record, redactor, &mut line), line)
 }

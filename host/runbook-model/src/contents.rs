@@ -12,6 +12,7 @@ use crate::call::{
     Undo, WriteOp,
 };
 use crate::event::Event;
+use crate::redact::Redactor;
 
 /// The text that replaces a file content in an event.
 pub const MARKER: &str = "\u{27E6}file content\u{27E7}";
@@ -54,6 +55,19 @@ impl ContentField<'_> {
 /// Replaces the file contents in an event with markers, and returns the contents.
 pub fn take(event: &mut Event) -> Vec<Value> {
     event_fields(event).into_iter().map(ContentField::take).collect()
+}
+
+/// Works like [`take`], and redacts the contents. Returns `None` if that would damage one.
+pub(crate) fn take_redacted(event: &mut Event, redactor: &Redactor) -> Option<Vec<Value>> {
+    let take = |field| match field {
+        ContentField::Bytes(bytes) => {
+            *bytes = redactor.bytes(std::mem::take(bytes));
+            Some(ContentField::Bytes(bytes).take())
+        }
+        ContentField::Text(_) => redactor.typed::<Text>(&field.take()),
+        ContentField::Json(_) => Some(redactor.json(field.take())),
+    };
+    event_fields(event).into_iter().map(take).collect()
 }
 
 /// Restores the contents that [`take`] has returned. If they don't fit the event, the markers stay.

@@ -11,9 +11,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::call::Answer;
+use crate::call::{Answer, Prior};
 use crate::contents;
-use crate::event::{Event, Record, VERSION};
+use crate::event::{Event, PluginPin, Record, VERSION};
 use crate::redact::{self, Redactor};
 use crate::state::{State, TransitionError};
 
@@ -106,8 +106,8 @@ pub fn encode(record: &Record) -> String {
 }
 
 /// Appends a record to `lines`, after redacting any secrets that a plugin or an error message brought into it. Returns
-/// the record as it was written.
-pub fn encode_clean(record: Record, redactor: &Redactor, lines: &mut Vec<u8>) -> Record {
+/// the record as it was written, or `None` if it can't be redacted without damage. Nothing is appended then.
+pub fn encode_clean(record: Record, redactor: &Redactor, lines: &mut Vec<u8>) -> Option<Record> {
     let start = lines.len();
     lines.reserve(LINE_START.len() + record.event.weight() + TYPICAL_LINE_BYTES);
     lines.extend_from_slice(LINE_START);
@@ -118,39 +118,39 @@ pub fn encode_clean(record: Record, redactor: &Redactor, lines: &mut Vec<u8>) ->
     // field.
     if written && !redactor.may_be_in(&lines[text..]) && !redact::may_have_to_hide(&lines[text..]) {
         finish_line(lines, start);
-        return record;
+        return Some(record);
     }
 
     lines.truncate(start);
-    let record = redact_record(record, redactor);
+    let record = redact_record(record, redactor)?;
     lines.extend_from_slice(encode(&record).as_bytes());
-    record
+    Some(record)
 }
 
 /// Works like [`encode_clean`], and also encrypts the contents of files. The returned record still has them.
-pub fn encode_encrypted(mut record: Record, redactor: &Redactor, cipher: &dyn Cipher, lines: &mut Vec<u8>) -> Record {
-    let mut taken = contents::take(&mut record.event);
-    let mut record = encode_clean(record, redactor, lines);
+pub fn encode_encrypted(
+    mut record: Record,
+    redactor: &Redactor,
+    cipher: &dyn Cipher,
+    lines: &mut Vec<u8>,
+) -> Option<Record> {
+    let taken = contents::take_redacted(&mut record.event, redactor)?;
+    let mut record = encode_clean(record, redactor, lines)?;
     if taken.is_empty() {
-        return record;
+        return Some(record);
     }
 
-    let mut plain = serde_json::to_vec(&taken).unwrap_or_default();
-    if redactor.may_be_in(&plain) {
-        taken = taken.into_iter().map(|content| redactor.json(content)).collect();
-        plain = serde_json::to_vec(&taken).unwrap_or_default();
-    }
-
+    let plain = serde_json::to_vec(&taken).unwrap_or_default();
     if let Some(encrypted) = cipher.encrypt(&plain) {
         lines.truncate(lines.len() - LINE_END.len());
         lines.extend_from_slice(format!(",\"contents\":\"{encrypted}\"").as_bytes());
         lines.extend_from_slice(LINE_END);
     }
     contents::restore(&mut record.event, taken);
-    record
+    Some(record)
 }
 
-fn redact_record(mut record: Record, redactor: &Redactor) -> Record {
+fn redact_record(mut record: Record, redactor: &Redactor) -> Option<Record> {
     // Only numbers from plugins and clusters can be secrets. The event's own numbers never are.
     match &mut record.event {
         Event::StepFinished { outputs, .. } => redactor.hide_numbers(outputs),
@@ -161,28 +161,41 @@ fn redact_record(mut record: Record, redactor: &Redactor) -> Record {
         _ => {}
     }
 
-    let whole = opaque_field(&mut record.event).map(std::mem::take);
-    let mut clean = redacted(&record, redactor).unwrap_or(Record { event: Event::Unknown, ..record });
-    if let (Some(text), Some(whole)) = (opaque_field(&mut clean.event), whole) {
-        *text = whole;
-    }
-    clean
+    let whole = Vec::from_iter(opaque_fields(&mut record.event).into_iter().map(std::mem::take));
+    let mut clean = redacted(&record, redactor)?;
+    opaque_fields(&mut clean.event).into_iter().zip(whole).for_each(|(field, whole)| *field = whole);
+    Some(clean)
 }
 
-/// Returns the encrypted or hashed field of an event, which must not be redacted. It reveals nothing, but may contain a
-/// short secret by chance, and redacting that would destroy it.
-fn opaque_field(event: &mut Event) -> Option<&mut String> {
+/// Returns the ids, hashes and encrypted fields of an event, which must not be redacted. They reveal nothing, but may
+/// contain a short secret by chance, and redacting that would destroy them.
+fn opaque_fields(event: &mut Event) -> Vec<&mut String> {
+    fn hashes(plugins: &mut [PluginPin]) -> impl Iterator<Item = &mut String> {
+        plugins.iter_mut().map(|it| &mut it.sha256)
+    }
     match event {
-        Event::StepStarted { fingerprint: text, .. } | Event::Secret { kept: text, .. } => Some(text),
-        Event::Intended { kept, .. } | Event::Deferred { kept, .. } | Event::Looked { kept, .. } => kept.as_mut(),
-        _ => None,
+        Event::RunStarted { run, sha256, boot_id, plugins, .. } => {
+            hashes(plugins).chain([run, sha256, boot_id]).collect()
+        }
+        Event::Reopened { sha256, boot_id, plugins, .. } => hashes(plugins).chain([sha256, boot_id]).collect(),
+        Event::StepStarted { fingerprint: text, .. }
+        | Event::Secret { kept: text, .. }
+        | Event::StateRead { digest: text, .. }
+        | Event::TookOver { run: text, .. } => vec![text],
+        Event::Intended { kept, prior: Prior::Process { boot_id, .. }, .. } => {
+            kept.iter_mut().chain([boot_id]).collect()
+        }
+        Event::Intended { kept, .. } | Event::Deferred { kept, .. } | Event::Looked { kept, .. } => {
+            kept.iter_mut().collect()
+        }
+        _ => Vec::new(),
     }
 }
 
 /// Returns a value as the journal stores it, with secrets redacted. `None` if the redacted value no longer fits its
 /// type.
 pub fn redacted<T: Serialize + DeserializeOwned>(thing: &T, redactor: &Redactor) -> Option<T> {
-    let mut clean = redactor.json(serde_json::to_value(thing).ok()?);
+    let mut clean = redactor.typed::<T>(&serde_json::to_value(thing).ok()?)?;
     redact::hide_kubernetes_secrets(&mut clean);
     redact::hide_secret_sources(&mut clean);
     serde_json::from_value(clean).ok()
@@ -358,7 +371,7 @@ mod tests {
             elapsed_ms: 4711,
         };
         let mut line = Vec::new();
-        let clean = encode_clean(Record { seq: 4711, at: 4711, event }, &redactor, &mut line);
+        let clean = encode_clean(Record { seq: 4711, at: 4711, event }, &redactor, &mut line).expect("written");
         assert_eq!((clean.seq, clean.at), (4711, 4711));
         let Event::StepFinished { outputs, elapsed_ms: 4711, .. } = &clean.event else { panic!("{clean:?}") };
         let token = redact::token("pin:number");
@@ -380,7 +393,8 @@ mod tests {
             fingerprint: "a4711a".into(),
             ahead: false,
         };
-        let written = |event| encode_clean(Record { seq: 1, at: 1, event }, &redactor, &mut Vec::new()).event;
+        let written =
+            |event| encode_clean(Record { seq: 1, at: 1, event }, &redactor, &mut Vec::new()).expect("written").event;
         let Event::Secret { name, kept, .. } = written(secret) else { panic!("it is one") };
         assert_eq!((name, kept.as_str()), (redact::token("pin"), "x4711x"));
         let Event::StepStarted { inputs, fingerprint, .. } = written(started) else { panic!("it is one") };

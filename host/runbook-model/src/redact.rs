@@ -8,7 +8,7 @@ mod fields;
 mod forms;
 mod search;
 mod tokens;
-mod words;
+mod typed;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -24,7 +24,6 @@ pub(crate) use fields::may_have_to_hide;
 pub use fields::{HIDDEN, hide_kubernetes_secrets, hide_secret_sources, holds_kubernetes_secret};
 pub use forms::{MIN_CREATED_SECRET_CHARS, MIN_SECRET_CHARS};
 pub use tokens::{fill_in_secrets, names, token};
-pub use words::is_own_word;
 
 /// Replaces the values of secrets with tokens. Clones share their secrets, including those that are added later.
 #[derive(Clone, Default)]

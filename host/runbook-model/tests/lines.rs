@@ -116,7 +116,7 @@ fn by_the_book(record: &Record, redactor: &Redactor) -> (Record, String) {
     let mut value = redactor.json(serde_json::to_value(record).expect("a record"));
     redact::hide_kubernetes_secrets(&mut value);
     redact::hide_secret_sources(&mut value);
-    let record = serde_json::from_value(value).unwrap_or(Record { event: Event::Unknown, ..*record });
+    let record = serde_json::from_value(value).expect("still a record");
     let line = journal::encode(&record);
     (record, line)
 }
@@ -147,11 +147,28 @@ proptest! {
         let record = Record { seq: 7, at: 1_700_000_000_000, event };
         let (sure, line) = by_the_book(&record, &REDACTOR);
         let mut lines = before.clone().into_bytes();
-        let quick = journal::encode_clean(record.clone(), &REDACTOR, &mut lines);
+        let quick = journal::encode_clean(record.clone(), &REDACTOR, &mut lines).expect("written");
         prop_assert_eq!(&quick, &sure);
         prop_assert_eq!(String::from_utf8(lines).expect("text"), before + &line);
         let mut again = Vec::new();
-        prop_assert_eq!(journal::encode_clean(quick.clone(), &REDACTOR, &mut again), quick);
+        prop_assert_eq!(journal::encode_clean(quick.clone(), &REDACTOR, &mut again), Some(quick));
+    }
+
+    #[test]
+    fn no_part_of_a_line_damages_its_record_by_being_a_secret(event in event(), at: prop::sample::Index) {
+        let record = Record { seq: 7, at: 5, event };
+        let record = journal::encode_clean(record, &REDACTOR, &mut Vec::new()).expect("written");
+        let before = serde_json::to_string(&record).expect("JSON");
+        let words = before.split(|it: char| !it.is_ascii_alphabetic() && it != '_').filter(|it| it.len() >= 4);
+        let secret = at.get(&Vec::from_iter(words)).chars().take(9).collect::<String>();
+        let redactor = Redactor::new(&[("x".to_owned(), secret.clone())].into());
+
+        let written = journal::encode_clean(record.clone(), &redactor, &mut Vec::new()).expect("written");
+        let text = serde_json::to_string(&written).expect("JSON");
+        // An encoded form can't be put back.
+        prop_assume!(!text.contains("secret:x:"));
+        let filled = text.replace(&redact::token("x"), &secret);
+        prop_assert_eq!(serde_json::from_str::<Record>(&filled).expect("a record"), record, "{}", secret);
     }
 
     #[test]
@@ -160,11 +177,27 @@ proptest! {
         let mut written = Vec::new();
         for (index, event) in begun().into_iter().chain(events).enumerate() {
             let record = Record { seq: index as u64 + 1, at: 5, event };
-            written.push(journal::encode_clean(record, &REDACTOR, &mut lines));
+            written.push(journal::encode_clean(record, &REDACTOR, &mut lines).expect("written"));
         }
         let text = String::from_utf8(lines).expect("text");
         prop_assert_eq!(journal::decode(&text), Ok(written));
     }
+}
+
+#[test]
+fn binary_data_lose_their_secrets_and_nothing_else() {
+    let redactor =
+        Redactor::new(&[("pin".to_owned(), "4711".to_owned()), ("pw".to_owned(), "stdout".to_owned())].into());
+    let by_chance = STANDARD.decode("////4711").expect("base64");
+    let record = |secret: &str| {
+        let (stdout, stderr) =
+            (Bytes([&by_chance, secret.as_bytes()].concat()), format!("is {secret}").as_str().into());
+        let response = Ok(Answer::Outputs(vec![Output { exit: Exit::Code(0), stdout, stderr }]));
+        let instance = Instance { step: "a".into(), host: None, item: None };
+        Record { seq: 1, at: 1, event: Event::Changed { instance, call: 1, response, elapsed_us: 1 } }
+    };
+    let written = journal::encode_clean(record("stdout"), &redactor, &mut Vec::new());
+    assert_eq!(written, Some(record(&redact::token("pw"))));
 }
 
 #[test]

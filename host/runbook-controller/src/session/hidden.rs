@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use runbook_model::redact::{MIN_SECRET_CHARS, is_own_word};
+use runbook_model::redact::{MIN_CREATED_SECRET_CHARS, MIN_SECRET_CHARS, token};
 use serde_json::json;
 
 use super::Session;
@@ -14,16 +14,24 @@ impl Session {
     pub(crate) fn hidden_secrets(&self) -> BTreeMap<String, String> {
         let mut secrets = self.secrets.0.clone();
         secrets.retain(|_, value| {
-            value.chars().count() >= MIN_SECRET_CHARS && !self.is_key(value) && !is_own_word(value, self.own_texts())
+            value.chars().count() >= MIN_SECRET_CHARS && !self.is_key(value) && !self.is_own_word(value)
         });
         secrets
     }
 
-    /// True if a value is part of a name by which the journal knows a host, cluster or step.
+    /// True if a value is part of a name by which the journal knows a host, cluster, step or secret.
     fn is_key(&self, value: &str) -> bool {
         let mut found = self.inventory.hosts.keys().chain(self.inventory.clusters.keys()).any(|it| it.contains(value));
         walk(&self.runbook, &mut |step| found |= step.id.contains(value));
-        found
+        found || self.secrets.0.keys().any(|name| token(name).contains(value))
+    }
+
+    /// True if a value is a short word that the run uses anyway. Hiding it in the names of folders or in scripts would
+    /// damage them, and reveal the word by its neighbours.
+    fn is_own_word(&self, value: &str) -> bool {
+        value.len() < MIN_CREATED_SECRET_CHARS
+            && value.bytes().all(|it| it.is_ascii_alphabetic())
+            && self.own_texts().any(|text| String::from_utf8_lossy(&text).contains(value))
     }
 
     /// Warns of the other secrets.
@@ -42,7 +50,8 @@ impl Session {
     /// dictionary would get to see such secrets.
     fn own_texts(&self) -> impl Iterator<Item = Vec<u8>> {
         let plugins = std::iter::once_with(|| self.catalog.plugins_of(&self.runbook)).flatten();
-        let plugins = plugins.filter_map(|name| standard::find(&name)?.own.inflate().ok());
+        // `core` has the words by which Kubernetes Secrets are recognized, and hidden.
+        let plugins = plugins.chain(["core".to_owned()]).filter_map(|name| standard::find(&name)?.own.inflate().ok());
         std::iter::once_with(|| self.own_names()).chain(plugins)
     }
 

@@ -16,7 +16,7 @@ use runbook_model::{contents, hide};
 
 use super::quorum_check::QuorumCheck;
 use super::receipt_check::ReceiptCheck;
-use super::{StepBroker, content_is_missing, unchanged_answer};
+use super::{StepBroker, content_is_missing, secret_in_name, unchanged_answer};
 use crate::clock;
 use crate::sync::lock;
 
@@ -56,6 +56,10 @@ impl StepBroker {
         // Only a change from an earlier session's journal can lack its content.
         if session.number() > 1 && contents::are_missing_in(&change.op) {
             return Err(content_is_missing());
+        }
+        if let Some(secret) = secret_in_name(&change.op) {
+            let why = format!("the secret `{secret}` is part of the name of a file or object: change the secret");
+            return self.fail_unsent(&request, CallError::Denied(why), started).await;
         }
 
         // Without its disk, a change may also look needless.

@@ -53,8 +53,10 @@ impl Writer {
             let event = event.filter(|it| !matches!(it, Event::Progress { .. }) || self.state.finished().is_none());
             if let (Some(event), Ok(())) = (event, &legal) {
                 self.seq += 1;
-                legal = self.advance(&event);
-                record = legal.is_ok().then(|| self.encode(Record { seq: self.seq, at, event }, &mut lines));
+                match self.advance(&event).and_then(|()| self.encode(Record { seq: self.seq, at, event }, &mut lines)) {
+                    Ok(clean) => record = Some(clean),
+                    Err(error) => legal = Err(error),
+                }
             }
             batch.push((record, written));
         }
@@ -77,20 +79,23 @@ impl Writer {
     }
 
     /// Appends a record's line to `lines`, and returns the record without secrets.
-    fn encode(&self, record: Record, lines: &mut Vec<u8>) -> Record {
-        match self.queue.cipher().filter(|_| self.file.is_some()) {
+    fn encode(&self, record: Record, lines: &mut Vec<u8>) -> Result<Record, JournalError> {
+        let clean = match self.queue.cipher().filter(|_| self.file.is_some()) {
             Some(cipher) => journal::encode_encrypted(record, &self.redactor, cipher, lines),
             None => journal::encode_clean(record, &self.redactor, lines),
-        }
+        };
+        clean.ok_or_else(|| self.error("hiding a secret would damage a record: choose a longer secret".to_owned()))
     }
 
     /// Advances the state machine. An event that it rejects isn't written, since the journal couldn't be read again.
     fn advance(&mut self, event: &Event) -> Result<(), JournalError> {
-        self.state = std::mem::take(&mut self.state).next(event).map_err(|why| {
-            let path = self.file.as_ref().map(|(path, _)| path.clone()).unwrap_or_default();
-            JournalError { path, why: format!("internal error: {why}") }
-        })?;
+        self.state =
+            std::mem::take(&mut self.state).next(event).map_err(|why| self.error(format!("internal error: {why}")))?;
         Ok(())
+    }
+
+    fn error(&self, why: String) -> JournalError {
+        JournalError { path: self.file.as_ref().map(|(path, _)| path.clone()).unwrap_or_default(), why }
     }
 
     fn write(&mut self, lines: &[u8], durable: bool) -> Result<(), JournalError> {

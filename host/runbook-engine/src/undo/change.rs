@@ -12,7 +12,7 @@ use runbook_model::state::is_done;
 use runbook_model::undo::{self, Inverse};
 
 use super::UndoPass;
-use crate::broker::{ChangeRequest, StepBroker, is_process};
+use crate::broker::{ChangeRequest, StepBroker, is_process, secret_in_name};
 use crate::caller::{CallCounter, Inspector};
 use crate::journal::JournalError;
 use crate::unfinished::{self, was_deferred};
@@ -135,6 +135,11 @@ impl<'a> ChangeUndo<'a> {
         }
 
         let Some(change) = entry.change() else { return Ok(UndoOutcome::NeverMade) };
+        // Nothing exists under the recorded name, which would look as if the change was undone already.
+        if let Some(secret) = secret_in_name(&change.op) {
+            let why = format!("the secret `{secret}` is part of its name, so the journal doesn't have that name");
+            return Err(Obstacle::new(why, vec![format!("undo this by hand: {}", self.summary())]).into());
+        }
         let response = match &sent.response {
             Some(response) => response.clone(),
             None => match resolve(&self.broker, entry, change, sent).await? {
