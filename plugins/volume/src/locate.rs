@@ -360,7 +360,16 @@ mod tests {
             local("off", "bart"),
             local("orphan", "gone"),
         ];
+        let helper = |name: &str, claim: &str, is_read_only: bool, deleted: Option<&str>| {
+            let mut pod = pod(&format!("runbook-bind-copy-{name}"), ("", ""), "node1", claim);
+            pod["spec"]["containers"] = json!([{ "volumeMounts": [{ "readOnly": is_read_only }] }]);
+            pod["metadata"]["deletionTimestamp"] = json!(deleted);
+            pod
+        };
         let pods = [
+            helper("forgotten", "web", true, None),
+            helper("ending", "web", false, Some("2026-12-24T03:00:00Z")),
+            helper("restoring", "logs", false, None),
             pod("logs-1", ("DaemonSet", "logs"), "node1", "logs"),
             pod("db-0", ("StatefulSet", "db"), "node1", "db"),
             pod("part-0", ("StatefulSet", "part"), "node1", "part-0"),
@@ -390,7 +399,7 @@ mod tests {
             "x/far is on node2, which hosts.toml doesn't have with the label `nodes`, by that name or as `vars.node`",
             "x/orphan is in /srv/orphan of a node that the cluster no longer has",
             "x/lost has lost its volume none",
-            "x/logs is used by the pod logs-1, which can't be stopped for a while by scaling",
+            "x/logs is used by the pod runbook-bind-copy-restoring, logs-1, which can't be stopped for a while by scaling",
             "x/db is used by the pod db-0, which can't be stopped for a while by scaling",
             "x/part-0 belongs to an app that also runs on node3, which doesn't answer the cluster",
             "x/part-1 is on node3, which doesn't answer the cluster",

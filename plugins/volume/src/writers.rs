@@ -26,7 +26,8 @@ pub(crate) fn writers(cluster: &Cluster, namespace: &str) -> Result<Vec<Writer>>
     let pods: Vec<Value> = cluster.list(&Selector::new("Pod").namespace(namespace))?;
     let sets: Vec<Value> = cluster.list(&Selector::new("StatefulSet").namespace(namespace))?;
     let mut writers = Vec::new();
-    for pod in pods.iter().filter(|pod| !matches!(text(pod, "/status/phase"), "Succeeded" | "Failed")) {
+    let has_ended = |pod: &Value| matches!(text(pod, "/status/phase"), "Succeeded" | "Failed");
+    for pod in pods.iter().filter(|pod| !has_ended(pod) && !is_idle_helper(pod)) {
         let claims = items(pod, "/spec/volumes")
             .iter()
             .filter_map(|volume| volume["persistentVolumeClaim"]["claimName"].as_str());
@@ -42,6 +43,13 @@ pub(crate) fn writers(cluster: &Cluster, namespace: &str) -> Result<Vec<Writer>>
         }));
     }
     Ok(writers)
+}
+
+/// True for a pod that an earlier backup or restore has left, unless a restore may still write through it.
+fn is_idle_helper(pod: &Value) -> bool {
+    let mut mounts = items(pod, "/spec/containers").iter().flat_map(|it| items(it, "/volumeMounts"));
+    text(pod, "/metadata/name").starts_with("runbook-bind-")
+        && (pod["metadata"]["deletionTimestamp"].is_string() || mounts.all(|mount| mount["readOnly"] == true))
 }
 
 fn workload<'a>(pod: &'a Value, sets: &[Value]) -> Option<(&'a str, &'a str)> {
