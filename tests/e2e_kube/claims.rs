@@ -484,6 +484,7 @@ fn a_linked_volume_is_saved_with_its_files_and_comes_back_onto_a_new_disk() {
     sh("rm disk/lost+found/12");
     house.run(&restore).ok();
     house.serves("ding\n");
+    std::fs::remove_dir(disk.join("lost+found")).expect("a new disk keeps this folder");
     assert_eq!(was.differences(&Tree::of(&disk)), Vec::<String>::new());
 
     let app = "containers: [{name: a, image: none, volumeMounts: [{name: d, mountPath: /d}]}]";

@@ -127,8 +127,13 @@ impl Story<'_> {
 
     /// Runs `init`, and gives it these answers before the usual ones.
     pub(crate) fn first_evening(&self, answers: &[(&str, &str)]) -> Outcome {
-        let usual =
-            [("nas]: ", ""), ("[y/n] ", "y"), (":restic-cluster] ", "nas:/srv/cluster"), ("none? [here] ", "none")];
+        let usual = [
+            ("nas]: ", ""),
+            ("them, or none? [nas] ", "none"),
+            ("[y/n] ", "y"),
+            (":restic-cluster] ", "nas:/srv/cluster"),
+            ("none? [here] ", "none"),
+        ];
         let out =
             self.env.at_a_terminal(&["init"], &[answers, &usual, &[("? [none] ", "")]].concat()).ok().nowhere(PASSWORD);
         assert!(out.stdout.contains("saved and proven") || out.stdout.contains("saved, proven and scheduled"), "{out}");

@@ -233,6 +233,7 @@ impl Machine {
              {devices}\n\
              mount --bind {boot} proc/sys/kernel/random/boot_id\n\
              {binds}\n\
+             {protect_devices}\n\
              echo up > {stands}\n\
              {exec}",
             quoted(text(&self.layer())),
@@ -242,9 +243,10 @@ impl Machine {
             devices = if systemd {
                 format!("{}\n{SYSTEMD_MOUNTS}", self.groups())
             } else {
-                // Devices can be written to, but not replaced, as by a program that saves to `/dev/stdout` with a rename.
-                "for d in proc sys dev; do mount --rbind /$d $d; done; mount -o remount,bind,ro dev".to_owned()
+                "for d in proc sys dev; do mount --rbind /$d $d; done".to_owned()
             },
+            // Shared devices can be written to, but not replaced, as by a program that renames a file to `/dev/stdout`.
+            protect_devices = if systemd { "" } else { "mount -o remount,bind,ro dev" },
             exec = match (systemd, self.spec.containers) {
                 (true, true) => format!("{OWN_ROOT}\n{SYSTEMD}"),
                 (true, false) => SYSTEMD.to_owned(),
