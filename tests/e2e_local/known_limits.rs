@@ -163,8 +163,8 @@ with = { path = "DIR/made/{{ steps.ask.outputs.stdout }}", content = "new" }
 
 #[test]
 fn a_secret_that_is_one_of_the_runs_own_words_is_not_hidden_and_breaks_no_undo() {
-    // The words of the tokens, of a plugin, and of this runbook.
-    for word in ["secret", "password", "change", "path", "undo", "other", "here", "wombat", "quokka2"] {
+    // The words of the tokens, of a plugin, of Kubernetes, and of this runbook.
+    for word in ["secret", "password", "change", "path", "undo", "other", "stringData", "here", "wombat", "quokka2"] {
         let (env, out) = resumed_with_password(word);
         out.stderr_has("`password` is a name or an ordinary word");
         assert_undone(&env, word);

@@ -9,6 +9,9 @@ use super::Session;
 use crate::standard;
 use crate::steps::walk;
 
+/// The words by which the values of Kubernetes Secrets are found, and hidden.
+const KUBERNETES_WORDS: &str = "kind Secret stringData metadata annotations";
+
 impl Session {
     /// Returns the secrets that can be hidden without hiding the run's own words.
     pub(crate) fn hidden_secrets(&self) -> BTreeMap<String, String> {
@@ -50,8 +53,7 @@ impl Session {
     /// dictionary would get to see such secrets.
     fn own_texts(&self) -> impl Iterator<Item = Vec<u8>> {
         let plugins = std::iter::once_with(|| self.catalog.plugins_of(&self.runbook)).flatten();
-        // `core` has the words by which Kubernetes Secrets are recognized, and hidden.
-        let plugins = plugins.chain(["core".to_owned()]).filter_map(|name| standard::find(&name)?.own.inflate().ok());
+        let plugins = plugins.filter_map(|name| standard::find(&name)?.own.inflate().ok());
         std::iter::once_with(|| self.own_names()).chain(plugins)
     }
 
@@ -59,7 +61,7 @@ impl Session {
     fn own_names(&self) -> Vec<u8> {
         let Self { runbook, inputs, inventory, .. } = self;
         let mut names = vec![json!([runbook.name, runbook.file, inputs.values, inputs.vars])];
-        names.push(json!([inventory.folder, inventory.home]));
+        names.push(json!([inventory.folder, inventory.home, KUBERNETES_WORDS]));
         names.extend(inventory.hosts.values().map(|host| json!([host.addresses, host.user, host.vars])));
         walk(runbook, &mut |step| names.push(step.with.clone()));
         json!(names).to_string().into_bytes()
