@@ -150,7 +150,8 @@ pub fn wait_until<T>(
         if left.is_zero() || attempt > attempts {
             return Err(Error::timed_out(format!("waited {timeout} for {what}; last seen: {seen}")));
         }
-        doing(&format!("waiting for {what}: {}", seen.lines().next().unwrap_or_default()));
-        pause(interval.min(Period::from(left)))?;
+        let waiting = format!("waiting for {what}: {}", seen.lines().next().unwrap_or_default());
+        doing(&waiting);
+        pause(interval.min(Period::from(left))).map_err(|error| error.context(waiting))?;
     }
 }

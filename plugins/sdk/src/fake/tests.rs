@@ -157,6 +157,8 @@ fn time_goes_on_by_waiting_alone() {
     };
     let error = World::new().apply(waits, json!({})).outputs.unwrap_err();
     assert_eq!(error.kind(), Kind::TimedOut, "{error}");
+    let error = World::new().plan(waits, json!({})).outputs.unwrap_err();
+    assert!(error.kind() == Kind::Unknown && error.message().starts_with("waiting for it: not yet: "), "{error}");
 }
 
 #[test]
