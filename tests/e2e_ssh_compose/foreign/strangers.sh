@@ -106,7 +106,7 @@ store() {
     restic) restic -q backup --host "$(host_name)" --time "$when" --tag "$1" "${@:2}" ;;
     borg)
       [ "$layout" != jobs ] || set -- old "${@:2}"
-      borg create --timestamp "${when/ /T}" "::$1-${when/ /T}.$(date +%6N)" "${@:2}" ;;
+      borg create --timestamp "${when/ /T}" "::$1-${when/ /T}.$(date +%6N)" "${@:2}" || [ $? = 1 ] ;;
     tar) tar -I 'gzip -1' -cf "$archive" "${@:2}" || [ $? = 1 ] ;;
     increments) tar -g "/srv/.snar-$1" -I 'gzip -1' -cf "$archive" "${@:2}" || [ $? = 1 ] ;;
   esac
