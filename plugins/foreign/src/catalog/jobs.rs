@@ -21,7 +21,7 @@ const LONGEST_CHAIN: usize = 400;
 /// Lists a snapshot, or returns `None` for one that can't be read.
 type List<'l> = &'l dyn Fn(&Snapshot) -> Result<Option<Tree>>;
 
-/// The snapshots of one job, with the files of its newest.
+/// The snapshots of one job, with the files of the newest that isn't empty.
 struct Job {
     members: Vec<usize>,
     tree: Tree,
@@ -157,6 +157,9 @@ impl Catalog {
             let rated = jobs.iter_mut().filter_map(|job| Some((self.likeness(job, it, &tree)?, job)));
             if let Some((_, job)) = rated.max_by_key(|it| it.0) {
                 job.members.push(at);
+                if job.tree.roots().is_empty() {
+                    job.tree = tree;
+                }
                 known += 1;
             } else {
                 jobs.push(Job { members: vec![at], tree });
@@ -177,11 +180,13 @@ impl Catalog {
         };
         let (kept, is_tagged_alike) = (tree.files_in("/").filter(is_kept).count(), newest.tags == earlier.tags);
         let is_loose = !tree.nearest("/").is_implied || theirs.iter().all(|it| is_movable(it));
+        // An empty snapshot is a night on which a job's folder was emptied.
+        let may_meet = meet || ours.is_empty() || theirs.is_empty();
         let is_same = match is_loose {
             true if !is_tagged_alike => 2 * kept > tree.files_in("/").count() && kept > 9,
             true => {
                 kept > 0
-                    || newest.time - earlier.time > DAY / 4 && (meet || self.tool != Tool::Borg)
+                    || newest.time - earlier.time > DAY / 4 && (may_meet || self.tool != Tool::Borg)
                     || meet && self.tool == Tool::Tar
             }
             false => meet || ours.is_empty() || ours == theirs,
@@ -217,5 +222,43 @@ impl Catalog {
         }
         self.snapshots.sort_by_key(|it| it.time);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Splits borg archives of one name. Each is `HOUR=FOLDER`, and is empty without a folder. Returns the newest of
+    /// each job.
+    fn jobs_of(archives: &str) -> String {
+        let snapshot = |text: &str| Snapshot {
+            id: text.to_owned(),
+            handle: text.to_owned(),
+            series: "job".to_owned(),
+            time: 3600 * text.split('=').next().unwrap().parse::<i64>().unwrap(),
+            ..Snapshot::default()
+        };
+        let list = |it: &Snapshot| match it.handle.split_once('=').unwrap().1 {
+            "" => Tree::parse("d 0 0 t /\nend").map(Some),
+            name => Tree::parse(&format!("d 9 1 t /\nd 9 1 t /{name}\nf 9 1 t /{name}/file\nend")).map(Some),
+        };
+        let snapshots = archives.split(' ').map(snapshot).collect();
+        let mut catalog = Catalog { tool: Tool::Borg, snapshots, has_key_file: false };
+        catalog.split_jobs("", "", &list).unwrap();
+        let chosen = catalog.choose("", "").unwrap().into_iter().map(|it| format!("{} {}", it.series, it.handle));
+        Vec::from_iter(chosen).join(", ")
+    }
+
+    #[test]
+    fn an_empty_night_is_no_job_of_its_own() {
+        assert_eq!(jobs_of("0=lib 24=lib 48="), "job 48=");
+        assert_eq!(jobs_of("0=lib 24= 48=lib"), "job 48=lib");
+    }
+
+    #[test]
+    fn an_empty_night_hides_no_other_job() {
+        assert_eq!(jobs_of("0=mail 24=lib 48="), "job#lib 48=, job#mail 0=mail");
+        assert_eq!(jobs_of("0=lib 1=pics 24=lib 25=pics 48= 49=pics"), "job#pics 49=pics, job#lib 48=");
     }
 }
