@@ -27,6 +27,11 @@ struct Job {
     tree: Tree,
 }
 
+/// True for a snapshot without files. One with only borgmatic's dumps has no roots either, but isn't empty.
+fn is_empty(tree: &Tree) -> bool {
+    tree.roots().is_empty() && tree.nearest("/").files == 0
+}
+
 fn is_about_increments(word: &str) -> bool {
     ["inc", "incr", "incremental", "diff", "differential", "level"]
         .contains(&word.trim_end_matches(|c: char| c.is_ascii_digit()))
@@ -157,7 +162,7 @@ impl Catalog {
             let rated = jobs.iter_mut().filter_map(|job| Some((self.likeness(job, it, &tree)?, job)));
             if let Some((_, job)) = rated.max_by_key(|it| it.0) {
                 job.members.push(at);
-                if job.tree.roots().is_empty() {
+                if is_empty(&job.tree) {
                     job.tree = tree;
                 }
                 known += 1;
@@ -181,7 +186,7 @@ impl Catalog {
         let (kept, is_tagged_alike) = (tree.files_in("/").filter(is_kept).count(), newest.tags == earlier.tags);
         let is_loose = !tree.nearest("/").is_implied || theirs.iter().all(|it| is_movable(it));
         // An empty snapshot is a night on which a job's folder was emptied.
-        let may_meet = meet || ours.is_empty() || theirs.is_empty();
+        let may_meet = meet || is_empty(&job.tree) || is_empty(tree);
         let is_same = match is_loose {
             true if !is_tagged_alike => 2 * kept > tree.files_in("/").count() && kept > 9,
             true => {
@@ -254,6 +259,11 @@ mod tests {
     fn an_empty_night_is_no_job_of_its_own() {
         assert_eq!(jobs_of("0=lib 24=lib 48="), "job 48=");
         assert_eq!(jobs_of("0=lib 24= 48=lib"), "job 48=lib");
+    }
+
+    #[test]
+    fn an_archive_with_only_dumps_is_no_empty_night() {
+        assert_eq!(jobs_of("0=borgmatic 24=lib"), "job#lib 24=lib, job#backup 0=borgmatic");
     }
 
     #[test]
