@@ -468,3 +468,33 @@ fn a_log_that_rsync_has_left_behind_is_not_played_over_its_database() {
     exec(&home, "b-restore.toml").ok().stderr_has("a.db-wal");
     assert_eq!(home.sh("sqlite3 /srv/app/a.db 'select count(*) from t'"), "2");
 }
+
+#[test]
+fn an_emptied_job_is_named_although_another_one_has_its_name() {
+    let home = home();
+    let borg = "export BORG_REPO=/mnt/b BORG_BASE_DIR=/root/borg; hostname old";
+    let run = |folder: &str, hours: u32| {
+        home.sh(&format!(
+            "{borg}; cd /srv/{folder}; at=$(date -u -d '{hours} hours ago' +%FT%T); borg create --timestamp $at ::old-$at ."
+        ))
+    };
+    home.sh(&format!("{borg}; borg init -e none >&2; mkdir -p /srv/mail/inbox; seq 9999 > /srv/mail/inbox/letter"));
+    for (folder, hours) in [("mail", 194), ("app", 75), ("app", 51)] {
+        run(folder, hours);
+    }
+    let places = ["--answer", "old#inbox:/=/srv/mail", "--answer", "old#sub:/=/srv/app"];
+    inspect(&home, "/mnt/b", &places).ok();
+    let mail = home.sh("cksum /srv/mail/inbox/letter; rm -r /srv/mail/inbox");
+    run("app", 27);
+    run("mail", 26);
+    exec(&home, "old-prove.toml").code(1).stderr_has("/ is empty, and had 1 file");
+
+    run("app", 3);
+    home.sh("rm -r /srv/app /srv/mail");
+    for file in ["old-prove.toml", "old-restore.toml"] {
+        exec(&home, file).code(1).stderr_has("/ is empty, and had 1 file");
+    }
+    inspect(&home, "/mnt/b", &[&places[..], &["--answer", "night@old#inbox:/=earlier"]].concat()).ok();
+    exec(&home, "old-restore.toml").ok();
+    assert_eq!(home.sh("cksum /srv/mail/inbox/letter; cat /srv/app/twin"), format!("{mail}\nsaved"));
+}

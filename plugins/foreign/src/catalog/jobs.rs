@@ -1,5 +1,6 @@
 //! Corrects the series by the contents of their snapshots: jobs may share a name, and an archive may be an increment.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_sdk::prelude::*;
@@ -21,7 +22,7 @@ const LONGEST_CHAIN: usize = 400;
 /// Lists a snapshot, or returns `None` for one that can't be read.
 type List<'l> = &'l dyn Fn(&Snapshot) -> Result<Option<Tree>>;
 
-/// The snapshots of one job, with the files of the newest that isn't empty.
+/// The snapshots of one job, the newest first, with the files of the newest that isn't empty.
 struct Job {
     members: Vec<usize>,
     tree: Tree,
@@ -149,7 +150,7 @@ impl Catalog {
     /// Goes back through a series until no new job has appeared for a while.
     fn find_jobs(&self, newest_first: &[usize], list: List<'_>) -> Result<Vec<Job>> {
         let (mut jobs, mut known, newest) = (Vec::<Job>::new(), 0, &self.snapshots[newest_first[0]]);
-        let mut tags = BTreeSet::new();
+        let (mut tags, mut empty) = (BTreeSet::new(), Vec::new());
         for &at in newest_first {
             let it = &self.snapshots[at];
             // borgmatic gives a weekly job the name of a daily one.
@@ -159,23 +160,45 @@ impl Catalog {
                 continue;
             }
             let Some(tree) = list(it)? else { continue };
+            if is_empty(&tree) {
+                empty.push((at, tree));
+                continue;
+            }
             let rated = jobs.iter_mut().filter_map(|job| Some((self.likeness(job, it, &tree)?, job)));
             if let Some((_, job)) = rated.max_by_key(|it| it.0) {
                 job.members.push(at);
-                if is_empty(&job.tree) {
-                    job.tree = tree;
-                }
                 known += 1;
             } else {
                 jobs.push(Job { members: vec![at], tree });
                 known = 0;
             }
         }
+        for (at, tree) in empty.into_iter().rev() {
+            let rated = jobs.iter_mut().filter_map(|job| Some((self.distance(job, &self.snapshots[at])?, job)));
+            match rated.min_by_key(|it| it.0) {
+                Some((_, job)) => job.members.insert(job.members.partition_point(|it| *it > at), at),
+                None => jobs.push(Job { members: vec![at], tree }),
+            }
+        }
+        jobs.sort_by_key(|it| Reverse(it.members[0]));
         Ok(jobs)
     }
 
+    /// Rates how far an empty snapshot is from a job's schedule, since it has no files to tell its job by: first by the
+    /// time of day, then by when the job was due. Returns `None` if the job has other tags, or another snapshot of that run.
+    fn distance(&self, job: &Job, empty: &Snapshot) -> Option<(i64, i64)> {
+        let times = Vec::from_iter(job.members.iter().map(|at| self.snapshots[*at].time));
+        let mut gaps = Vec::from_iter(times.windows(2).map(|it| it[0] - it[1]));
+        gaps.sort_unstable();
+        let interval = gaps.get(gaps.len() / 2).copied().unwrap_or(DAY);
+        let nearest = times.iter().map(|it| (empty.time - it).abs()).min()?;
+        let hours_off = (nearest % DAY).min(DAY - nearest % DAY) / 3600;
+        let may_be_its = self.snapshots[job.members[0]].tags == empty.tags && nearest > (interval / 2).min(DAY / 4);
+        may_be_its.then_some((hours_off, (nearest - interval).abs()))
+    }
+
     /// Rates how well an earlier snapshot fits a job. Returns `None` if it's of another one.
-    fn likeness(&self, job: &Job, earlier: &Snapshot, tree: &Tree) -> Option<(bool, usize, std::cmp::Reverse<u64>)> {
+    fn likeness(&self, job: &Job, earlier: &Snapshot, tree: &Tree) -> Option<(bool, usize, Reverse<u64>)> {
         let (newest, roots) =
             (&self.snapshots[job.members[0]], |it: &Tree| Vec::from_iter(it.roots().into_iter().map(dates::family)));
         let (ours, theirs) = (roots(&job.tree), roots(tree));
@@ -185,21 +208,20 @@ impl Catalog {
         };
         let (kept, is_tagged_alike) = (tree.files_in("/").filter(is_kept).count(), newest.tags == earlier.tags);
         let is_loose = !tree.nearest("/").is_implied || theirs.iter().all(|it| is_movable(it));
-        // An empty snapshot is a night on which a job's folder was emptied.
-        let may_meet = meet || is_empty(&job.tree) || is_empty(tree);
         let is_same = match is_loose {
             true if !is_tagged_alike => 2 * kept > tree.files_in("/").count() && kept > 9,
             true => {
                 kept > 0
-                    || newest.time - earlier.time > DAY / 4 && (may_meet || self.tool != Tool::Borg)
+                    || newest.time - earlier.time > DAY / 4 && (meet || self.tool != Tool::Borg)
                     || meet && self.tool == Tool::Tar
             }
+            // A job whose folders are gone still has borgmatic's dumps, and no roots.
             false => meet || ours.is_empty() || ours == theirs,
         };
         is_same.then_some((
             is_tagged_alike,
             kept,
-            std::cmp::Reverse(tree.nearest("/").bytes.abs_diff(job.tree.nearest("/").bytes)),
+            Reverse(tree.nearest("/").bytes.abs_diff(job.tree.nearest("/").bytes)),
         ))
     }
 
@@ -270,5 +292,26 @@ mod tests {
     fn an_empty_night_hides_no_other_job() {
         assert_eq!(jobs_of("0=mail 24=lib 48="), "job#lib 48=, job#mail 0=mail");
         assert_eq!(jobs_of("0=lib 1=pics 24=lib 25=pics 48= 49=pics"), "job#pics 49=pics, job#lib 48=");
+    }
+
+    #[test]
+    fn an_empty_night_goes_to_the_job_that_was_due() {
+        for (archives, jobs) in [
+            ("0=mail 24=lib 25= 48=lib", "job#lib 48=lib, job#mail 25="),
+            ("0=mail 132=lib 156=lib 168= 180=lib", "job#lib 180=lib, job#mail 168="),
+            ("0=lib 24=lib 25=mail 48= 72=", "job#lib 72=, job#mail 25=mail"),
+            ("0=lib 1=pics 24= 25=", "job#pics 25=, job#lib 24="),
+            ("0=mail 24=lib 48= 72=lib", "job#lib 72=lib, job#mail 0=mail"),
+            ("1=lib 2=lib 3=", "job 3="),
+            ("0=lib 1= 24=lib 25=", "job#backup 25=, job#lib 24=lib"),
+        ] {
+            assert_eq!(jobs_of(archives), jobs, "{archives}");
+        }
+    }
+
+    #[test]
+    fn many_empty_nights_hide_no_job() {
+        let nights = Vec::from_iter((1..30).map(|night| format!("{}=", 24 * night))).join(" ");
+        assert_eq!(jobs_of(&format!("0=lib {nights} 697=mail")), "job#mail 697=mail, job#lib 696=");
     }
 }
