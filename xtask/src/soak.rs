@@ -207,7 +207,9 @@ fn hosts(request: &Request) -> bool {
         ("e2e_registry", "killed_on_the_way"),
         ("e2e_pulumi", "killed_on_the_way"),
     ];
-    program()
+    // A plain `tests/run` doesn't install these engines of rehearsals.
+    ends_well(Command::new("tests/install").args(["podman", "lxd", "lxd-client"]))
+        && program()
         && parts.iter().all(|(test, part)| {
             let args = ["test", "--package", "runbook-tests", "--features", "lab-ssh", "--test", test, part];
             ends_well(request.at_its_places(&mut cargo(&args)))
