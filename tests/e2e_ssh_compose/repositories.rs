@@ -337,7 +337,8 @@ fn a_power_cut_of_the_server_after_pruning_takes_no_data_of_earlier_nights() {
         night(&mut home);
     }
     home.job(CHECK, true);
-    assert!(megabytes(&home) < 200, "the room is free");
+    // 140 MB are in use, and 8 are the reserve. If some new packs survive the cut, up to 100 MB stay unused.
+    assert!(megabytes(&home) < 255, "the room is free");
     home.sh("cd /srv/notes; docker compose down; rm -r /srv/notes /var/cache/restic");
     home.run(&["exec", "compose-host.toml"]).ok();
     assert_eq!(home.sh(sums), saved);
