@@ -92,6 +92,25 @@ fn a_container_that_runs_but_does_not_listen_has_not_come_back() {
 }
 
 #[test]
+fn a_younger_process_does_not_hide_the_ports_of_its_container() {
+    let house = House::new();
+    let docker = house.start_nas("h1");
+    start(&docker, "wiki", "command: [httpd, -f]\n    cap_add: [SYS_ADMIN]", "");
+    docker.wait_for("docker exec wiki netstat -ltn | grep :80");
+    house.exec("compose-save", &[]).ok();
+    // Like that of a health check while it starts or ends, this process isn't in the container's network.
+    docker.sh("docker exec -d wiki unshare -n sleep 600");
+    docker.wait_for("docker exec wiki ps | grep -v unshare | grep 'sleep 600'");
+    // It comes first in the list of processes, as when their numbers have wrapped around.
+    let sort = "#!/bin/sh\nall=$(mktemp)\n/usr/bin/sort \"$@\" > $all\n\
+                if grep -q /cgroup: $all; then touch /run/reversed; tac $all; else cat $all; fi";
+    docker.sudo(&format!("install /dev/stdin /usr/local/sbin/sort << 'END'\n{sort}\nEND"));
+    house.exec("compose-save", &[]).ok().nowhere("no longer listens");
+    docker.sudo("rm /run/reversed");
+    house.exec("compose-host", &["wait=6s"]).ok();
+}
+
+#[test]
 fn small_stacks_start_before_a_large_one_is_fetched() {
     let house = House::new();
     let docker = house.start_nas("h1");

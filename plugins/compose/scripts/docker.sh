@@ -301,16 +301,21 @@ broker_files() {
 processes_named() { grep -lxE "$1" /proc/[0-9]*/comm 2> /dev/null | sed 's|/comm$||'; }
 
 # Prints `ID PORT/PROTOCOL ADDRESS` for each socket on which a container's process listens, and `ID` if its processes are visible.
-# `call ID PORT/tcp` is the other end of a connection.
+# `call ID PORT/tcp` is the other end of a connection. The network is read through the container's oldest process: that
+# of a health check may have ended by then, or still be in the host's network.
 look_listeners() {
   grep -oHE '[0-9a-f]{64}' /proc/[0-9]*/cgroup 2> /dev/null | sort -u | sed 's/cgroup:/ /' > "$scratch"
   # shellcheck disable=SC2046 # Each path is a word.
-  { cat "$scratch"; [ ! -s "$scratch" ] || ls -l /dev/null $(sed 's/ .*/fd/' "$scratch") 2> /dev/null || :; } | awk '
+  {
+    cat $(sed 's/ .*/stat/' "$scratch") "$scratch" || :
+    ls -l /dev/null $(sed 's/ .*/fd/' "$scratch") || :
+  } 2> /dev/null | awk '
     function number(hex,   sum, i) {
       for (i = 1; i <= 4; i++) sum = sum * 16 + index("0123456789ABCDEF", substr(hex, i, 1)) - 1
       return sum
     }
-    NF == 2 && $1 ~ /^\/proc/ { ids[$1] = $2; if (!($2 in process)) process[$2] = $1 }
+    /^[0-9]+ \(.*\) / { path = "/proc/" $1 "/"; sub(/.*\) /, ""); began[path] = $20 + 0 }
+    NF == 2 && $1 in began { ids[$1] = $2; if (!($2 in process) || began[$1] < began[process[$2]]) process[$2] = $1 }
     /^\/proc.*fd:$/ { id = ids[substr($0, 1, length($0) - 3)] }
     /socket:\[/ { gsub(/[^0-9]/, "", $NF); owned[id, $NF] }
     END {
