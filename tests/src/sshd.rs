@@ -428,8 +428,9 @@ impl SshHost {
         let (config, log) = (self.dir.join("sshd_config"), self.dir.join("log"));
         let boot: &[&str] =
             if self.on_lan && !self.machine.has_systemd() { &["sh", "-c", Lan::BOOT, "sh"] } else { &[] };
-        self.machine.power_on(&[boot, &["/usr/sbin/sshd", "-D", "-f", text(&config), "-E", text(&log)]].concat());
+        // Counted first: sshd may listen before `power_on` returns.
         let before = self.logged("Server listening on ");
+        self.machine.power_on(&[boot, &["/usr/sbin/sshd", "-D", "-f", text(&config), "-E", text(&log)]].concat());
         let limit = Duration::from_secs(if self.machine.has_systemd() { 120 } else { 30 });
         wait_until(&format!("sshd of {} listens", self.name), limit, || {
             assert!(
@@ -440,16 +441,8 @@ impl SshHost {
                 self.log()
             );
             // Not by connecting: that would count as a connection, and cannot be done behind a jump host.
-            self.logged("Server listening on ") > before || self.listens()
+            self.logged("Server listening on ") > before
         });
-    }
-
-    /// Whether a socket listens on its address, by the kernel's own table of its network namespace.
-    fn listens(&self) -> bool {
-        let [a, b, c, d] = self.address.octets();
-        let wanted = format!("{d:02X}{c:02X}{b:02X}{a:02X}:{:04X} 00000000:0000 0A", self.port);
-        std::fs::read_to_string(format!("/proc/{}/net/tcp", self.machine.pid()))
-            .is_ok_and(|table| table.contains(&wanted))
     }
 
     /// Switches it off: the server, all sessions and whatever they started are gone; its disk stays.
