@@ -107,9 +107,9 @@ impl Trial<'_> {
     /// Checks that a power cut now would lose nothing, apart from the end of the run's lock, and the logs of looks.
     fn assert_is_on_disk(&self) {
         let mut lost = self.unflushed();
-        // An idle PostgreSQL adds to its log by itself, and on a busy computer, it flushes that only seconds later.
+        // An idle PostgreSQL or MariaDB adds to its log by itself, and on a busy computer, it flushes that only seconds later.
         for _ in 0..5 {
-            if !lost.is_empty() && lost.iter().all(|line| line.contains("/pg_wal/")) {
+            if !lost.is_empty() && lost.iter().all(|line| line.contains("/pg_wal/") || line.contains("/ib_logfile")) {
                 std::thread::sleep(std::time::Duration::from_secs(1));
                 lost = self.unflushed();
             }
