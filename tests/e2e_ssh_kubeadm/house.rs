@@ -83,6 +83,10 @@ impl House {
                 keepalived(host);
             }
         }
+        // No node is ready until Cilium's pods have begun.
+        let ready =
+            r#"kubectl --kubeconfig /etc/kubernetes/admin.conf get nodes --output json | grep -o '"True"' | wc -l"#;
+        wait_until("all nodes are ready", SOON, || it.sh(control[0], ready) == members.len().to_string());
         it
     }
 
