@@ -301,6 +301,18 @@ fn a_folder_that_a_later_night_leaves_out_is_named_until_that_is_accepted() {
 }
 
 #[test]
+fn folders_that_are_named_for_years_are_named_when_they_are_left_out() {
+    let home = Home::new();
+    let years = ["/srv/2023", "/srv/2024", "/srv/2025", "/srv/2026"];
+    years.iter().for_each(|it| home.put(&format!("{it}/a"), it));
+    for first in 0..years.len() {
+        home.step("save", "", &format!("paths = {:?}", &years[first..]));
+        let night = home.exec(&[]).ok();
+        years[..first].iter().fold(night, |night, it| night.stderr_has(&format!("{it} is no longer saved")));
+    }
+}
+
+#[test]
 fn a_restore_names_a_much_fuller_night() {
     let home = with_photos(Home::new());
     home.sh("cd /srv/photos; for n in $(seq 70); do echo $n > $n.jpg; done");

@@ -305,6 +305,39 @@ fn a_folder_that_is_gone_is_named_and_rings_if_it_was_most_of_the_backup() {
 }
 
 #[test]
+fn parts_with_numbers_or_dates_ring_when_most_are_gone_but_not_when_they_rotate() {
+    let home = home();
+    let night = |day: &str, files: &str| {
+        home.sh(&format!(
+            "cd /; rm -rf srv/p; for file in $(printf 'srv/p/%s ' notes/a {files}); do mkdir -p ${{file%/*}}; seq 99 > $file; done\n\
+             tar -cf /mnt/b/night-$(date -d {day} +%F).tar srv/p/*"
+        ))
+    };
+    let four = |name: &str| Vec::from_iter((1..5).map(|it| name.replace('#', &it.to_string()))).join(" ");
+    for (before, after, lost) in [
+        (four("202#/a"), "upload/a", Some("2024")),
+        (four("disk-4f7a1234/#"), "", Some("disk-4f7a1234")),
+        (four("IMG_2024071#.jpg"), "", Some("IMG_20240712.jpg")),
+        (four("2026-01-0#/a"), "2026-02-01/a", Some("2026-01-02")),
+        (four("2026-01-0#/a"), &four("2026-02-0#/a"), None),
+        (four("2026-01-01/#"), &four("2026-01-02/#"), None),
+    ] {
+        night("yesterday", &before);
+        night("today", after);
+        let found = inspect(&home, "/mnt/b", &[]).ok();
+        match lost {
+            Some(name) => {
+                found.stdout_has("an --answer to each question");
+                for file in ["night-prove.toml", "night-restore.toml"] {
+                    exec(&home, file).code(1).stderr_has(&format!("/srv/p/{name} is gone"));
+                }
+            }
+            None => drop(exec(&home, "night-prove.toml").ok()),
+        }
+    }
+}
+
+#[test]
 fn the_proof_fails_once_the_written_recovery_no_longer_fits() {
     let home = home();
     let night = |folders: &str| home.sh(&format!("cd /; tar -cf /mnt/b/night-$(date +%F).tar {folders}"));

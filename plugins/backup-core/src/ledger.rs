@@ -9,6 +9,7 @@ use crate::jobs::{Job, Site};
 use crate::loss::{self, Verdict};
 use crate::measure::{self, Amount, Measure, Origin, Seen, Source};
 use crate::snapshots::{KEEP_TAG, NUMBER_TAG, Snapshot, Snapshots, TOTALS_TAG};
+use crate::time::is_dated;
 
 /// The user's answers about items. An answer names an item, or one of its groups.
 #[derive(Default, Input)]
@@ -391,7 +392,7 @@ impl Ledger {
     /// with a new name each night would keep all nights.
     fn thin_out(&mut self, present: &BTreeSet<&String>) {
         let mut series: BTreeMap<String, Vec<(u64, String)>> = BTreeMap::new();
-        for (name, record) in self.items.iter().filter(|(name, _)| !present.contains(name) && measure::is_dated(name)) {
+        for (name, record) in self.items.iter().filter(|(name, _)| !present.contains(name) && is_dated(name)) {
             let shape = name.replace(|c: char| c.is_ascii_digit(), "");
             series.entry(shape).or_default().push((record.measure.weight(), name.clone()));
         }
@@ -420,7 +421,7 @@ impl Ledger {
 
     /// Returns the items with data that its night doesn't have, although they aren't suspect, each with its last night.
     pub fn dropped<'s>(&self, all: &'s Snapshots) -> impl Iterator<Item = (&String, &'s Snapshot)> {
-        let lasting = self.items.iter().filter(|(name, it)| it.expected().is_some() && !measure::is_dated(name));
+        let lasting = self.items.iter().filter(|(name, it)| it.expected().is_some() && !is_dated(name));
         let dropped = lasting.filter(|(_, it)| it.suspect.is_none() && it.measure.has_data());
         dropped.filter_map(|(name, it)| Some((name, all.find(it.good.as_ref()?)?)))
     }
@@ -500,7 +501,7 @@ mod tests {
             let restored = night.split(' ').find(|it| it.starts_with("restore")).unwrap_or_default().to_owned();
             let origin = Origin { machine: night.contains("moved").to_string(), restored, ..Origin::default() };
             let (source, groups) = (Source::Database(Job::default(), None), ["wiki".to_owned()].into());
-            let name = if night.contains("dated") { format!("db-2026-{number}") } else { "db".to_owned() };
+            let name = if night.contains("dated") { format!("db-2026-12-{}", number + 1) } else { "db".to_owned() };
             let item = Item { name, groups, source, is_transient: false, origin };
             let seen = night.split(' ').next().unwrap().parse().ok().map(|rows| Seen {
                 measure: Measure { tables: [("pages".to_owned(), rows)].into(), ..Measure::default() },

@@ -7,6 +7,7 @@ use runbook_sdk::prelude::*;
 
 use crate::jobs::{self, Ended, Job, Site};
 use crate::snapshots::Snapshot;
+use crate::time::is_dated;
 use crate::words::{count, size};
 
 /// The last words in the names of folders and volumes whose files come and go.
@@ -28,15 +29,10 @@ pub fn is_transient(name: &str) -> bool {
     TRANSIENT.split('|').any(|it| it.eq_ignore_ascii_case(word))
 }
 
-/// True if a name has a year or a longer number in it.
-pub fn is_dated(name: &str) -> bool {
-    name.split(|c: char| !c.is_ascii_digit()).any(|digits| digits.len() >= 4)
-}
-
 /// True if the path of a database says that it's a cache, or a copy that its application rotates.
 pub fn is_spare(path: &str) -> bool {
-    path.split(['/', '.'])
-        .any(|it| is_transient(it) || is_dated(it) || matches!(it, "bak" | "backup" | "backups" | "old"))
+    is_dated(path)
+        || path.split(['/', '.']).any(|it| is_transient(it) || matches!(it, "bak" | "backup" | "backups" | "old"))
 }
 
 /// A number of regular files, with their size.

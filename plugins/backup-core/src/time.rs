@@ -3,6 +3,8 @@
 //! No date crate is used: restic writes one format with a numeric offset, which takes twenty lines to parse, and no
 //! time zone rules are needed. A crate would be compiled into the plugins' components for that alone.
 
+use std::ops::RangeInclusive;
+
 /// Returns the controller's time in seconds since 1970.
 pub fn now() -> i64 {
     let now = runbook_sdk::run::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
@@ -68,6 +70,28 @@ pub fn age(seconds: i64) -> String {
     found.map_or_else(|| format!("{seconds} seconds"), |(unit, name)| format!("{} {name}", seconds / unit))
 }
 
+/// True if a name has a day in it, as the copies that a job rotates do. A year or a month may name a lasting folder.
+pub fn is_dated(name: &str) -> bool {
+    const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
+    let is_in = |word: &str, range: RangeInclusive<u64>| word.parse().is_ok_and(|it| range.contains(&it));
+    let is_year = |word: &str| is_in(word, 2000..=2099);
+    let is_small =
+        |word: &str| word.len() < 3 && is_in(word, 1..=31) || MONTHS.iter().any(|it| it.eq_ignore_ascii_case(word));
+    let is_day = |[a, b, c]: [&str; 3]| is_small(b) && (is_year(a) && is_small(c) || is_small(a) && is_year(c));
+    let is_one_number = |it: &&str| match it.len() {
+        6 => is_in(&it[..2], 20..=39) && is_in(&it[2..4], 1..=12) && is_small(&it[4..]),
+        // Seconds or milliseconds since 1970.
+        10 | 13 if is_in(&it[..2], 15..=19) => true,
+        8.. => is_day([&it[..4], &it[4..6], &it[6..8]]) || is_day([&it[..2], &it[2..4], &it[4..8]]),
+        _ => false,
+    };
+    let runs = name.as_bytes().chunk_by(|a, b| {
+        a.is_ascii_digit() && b.is_ascii_digit() || a.is_ascii_alphabetic() && b.is_ascii_alphabetic()
+    });
+    let words = Vec::from_iter(runs.filter(|it| it[0].is_ascii_alphanumeric()).flat_map(str::from_utf8));
+    words.iter().any(is_one_number) || words.windows(3).any(|it| is_day([it[0], it[1], it[2]]))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -87,6 +111,16 @@ mod tests {
             let first = days(number / 12, number % 12 + 1, 1);
             assert_eq!([month(first - 1), month(first)], [number - 1, number]);
         }
+    }
+
+    #[test]
+    fn only_a_day_dates_a_name() {
+        let dated = "db-2026-12-24.sql db2026.1.5 2026/12/24 24-12-2026_03 12_24_2026 24Dec2026 2026-12-24T03:00 \
+            x20261224 20261224030000 24122026 db-261224 1797565444.db 1797565444344 größe-2026-12-24";
+        let lasting = "2024 /photos/2024/07 taxes-2025.db user-1001 IMG_1234.jpg port-8080 12345678 123456 \
+            /srv/dev-disk-by-uuid-4f7a1234-2011-4c3d-9e5f-0a1b2c345678 v10.11.2 documents größe";
+        assert_eq!(dated.split(' ').find(|it| !is_dated(it)), None);
+        assert_eq!(lasting.split(' ').find(|it| is_dated(it)), None);
     }
 
     #[test]

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use runbook_backup_core::loss::{self, Verdict};
-use runbook_backup_core::measure::{Amount, File, Measure, Seen, is_dated, is_transient};
-use runbook_backup_core::time;
+use runbook_backup_core::measure::{Amount, File, Measure, Seen, is_transient};
+use runbook_backup_core::time::{self, is_dated};
 use runbook_sdk::prelude::*;
 
 use crate::backup::Backup;
 use crate::catalog::Snapshot;
+use crate::dates;
 use crate::layout::{Layout, Series};
 use crate::paths::{file_name, is_in, join, parent};
 use crate::tree::Tree;
@@ -51,6 +52,23 @@ pub(crate) struct Expected {
 pub(crate) fn explain(alarms: &[String], time: &str) -> String {
     let advice = format!("Keep those snapshots. If the change is right, give the step accept = \"{time:.10}\"");
     format!("data may have been lost:\n{}\n{advice}", alarms.join("\n"))
+}
+
+/// Returns what a path shares with those that only differ from it in dates and numbers.
+fn kind_of(path: &str) -> String {
+    dates::family(path).replace(|c: char| c.is_ascii_digit(), "")
+}
+
+/// Returns the kinds of paths that, taken together, have lost most of their data.
+fn dwindled_kinds(before: &Tree, now: &Tree) -> BTreeSet<String> {
+    let mut kinds = BTreeMap::<String, [Amount; 2]>::new();
+    for (side, tree) in [before, now].into_iter().enumerate() {
+        for (path, entry) in tree.all_in("/") {
+            let sum = &mut kinds.entry(kind_of(path)).or_default()[side];
+            *sum = [*sum, entry.amount()].into_iter().sum();
+        }
+    }
+    kinds.into_iter().filter(|(_, [had, has])| loss::has_collapsed(*had, *has)).map(|it| it.0).collect()
 }
 
 impl Expected {
@@ -181,6 +199,7 @@ impl Expected {
         let lasting = |tree: &Tree| self.measure("/", tree).lasting;
         // A part may have been removed on purpose, or renamed. It only rings if it has taken most of the backup along.
         let has_collapsed = loss::has_collapsed(lasting(&old[0].tree), lasting(&now.tree));
+        let dwindled = if has_collapsed { dwindled_kinds(&old[0].tree, &now.tree) } else { BTreeSet::new() };
         let mounted =
             Vec::from_iter(self.mounted_in(now).map(|it| old[0].tonight(&it)).filter(|it| old[0].tree.has_data(it)));
         let (mut alarms, mut before, mut after) =
@@ -197,19 +216,22 @@ impl Expected {
         // Inner paths come first, so that a folder only rings for what else it has lost.
         for path in BTreeSet::from_iter(parts.chain(mounted.clone())).into_iter().rev() {
             let (had, today) = (self.measure(&path, &before).lasting, now.tonight(&path));
+            // A part with a date makes way for a newer one, unless most of its kind are gone with it.
+            let has_dwindled = dwindled.contains(&kind_of(&path));
+            let is_gone = after.lacks(&path)
+                && had.files > 0
+                && (has_dwindled || !is_dated(file_name(&path)) || before.nearest(&path).is_folder);
             let why = match after.has(&today) {
                 true if today != path => {
                     let has = self.measure(&today, &after).lasting;
-                    loss::has_collapsed(had, has).then(|| format!("has {has} now, and had {had}"))
+                    let shrunk = loss::has_collapsed(had, has).then(|| format!("has {has} now, and had {had}"));
+                    shrunk.or_else(|| (is_gone && has_dwindled).then(|| format!("is gone, and had {had}")))
                 }
                 true => match self.compare(&path, &before, &after) {
                     Verdict::Suspect(why) => Some(why),
                     _ => None,
                 },
-                false => (after.lacks(&path)
-                    && had.files > 0
-                    && (!is_dated(file_name(&path)) || before.nearest(&path).is_folder))
-                    .then(|| format!("is gone, and had {had}")),
+                false => is_gone.then(|| format!("is gone, and had {had}")),
             };
             let has = self.measure(&today, &after).lasting.files;
             let is_lost = |it: &&str| {
@@ -235,8 +257,9 @@ impl Expected {
             });
             drop(lost);
             let Some(why) = why.or(fewer) else { continue };
-            let matters =
-                has_collapsed && !is_dated(&path) || after.has(&today) || mounted.iter().any(|it| is_in(it, &path));
+            let matters = has_collapsed && (has_dwindled || !is_dated(&path))
+                || after.has(&today)
+                || mounted.iter().any(|it| is_in(it, &path));
             if (matters || is_cut_off) && !is_slight && is_wanted(&today) {
                 alarms.retain(|inner, _| !is_in(inner, &path));
                 alarms.insert(path.clone(), say(&path, &why, true));

@@ -307,6 +307,14 @@ mod tests {
     }
 
     #[test]
+    fn a_number_in_its_path_makes_no_database_a_spare_copy() {
+        let (mut layout, folder) = (Layout::default(), "/srv/dev-disk-by-uuid-4f7a1234-2011-4c3d-9e5f-0a1b2c345678");
+        let files = format!("sqlite|{folder}/app.db\nsqlite|{folder}/app-2026-12-24.db\nlocked|/srv/2026/books.db");
+        assert_eq!(night(&mut layout, &format!("entry|{folder}|folder\nentry|/srv/2026|folder\n{files}")), "books.db");
+        assert_eq!(Vec::from_iter(layout.sqlite), [format!("{folder}/app.db")]);
+    }
+
+    #[test]
     fn the_keys_of_proxmox_are_saved_and_its_guests_disks_are_not() {
         let mut layout = Layout::default();
         let host = "mount|/etc/pve|fuse|2|/|b|\nmount|/tank/subvol-100-disk-0|zfs|3|/|c|1 9 1 1\nentry|/tank|folder";

@@ -12,7 +12,7 @@ use crate::paths::{file_name, is_in, is_volume, join, place_at, said, usual_path
 use crate::questions::choice;
 use crate::stacks::Stack;
 use runbook_backup_core::machine::is_among;
-use runbook_backup_core::measure::is_dated;
+use runbook_backup_core::time::is_dated;
 use runbook_backup_core::words::list;
 
 /// Something that a backup lacks.
