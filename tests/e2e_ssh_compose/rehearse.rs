@@ -1,5 +1,7 @@
 //! `compose-host` on a throw-away machine, from the real backup.
 
+use std::time::Duration;
+
 use runbook_tests::{Tree, create_restic_repository};
 
 use crate::house::{House, PASSWORD};
@@ -55,7 +57,9 @@ fn a_docker_host_is_rehearsed_from_its_real_backup() {
 
     let rehearse = |repository: &str, more: &[&str]| {
         let input = format!("repository={repository}");
-        house.env.run(&[&["rehearse", "compose-host.toml", "--var", &input], more].concat())
+        let rehearsal = house.env.start(&[&["rehearse", "compose-host.toml", "--var", &input], more].concat());
+        // The first rehearsal installs Debian and Docker, which takes ten minutes beside other tests.
+        rehearsal.wait_up_to(Duration::from_secs(20 * 60))
     };
     rehearse(&house.repository, &[]).code(2).stderr_has("add --real-backup");
     rehearse("/mnt/backup/none", &["--real-backup"]).code(1).stderr_has("there is no repository");

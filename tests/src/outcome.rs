@@ -105,12 +105,22 @@ impl Running {
     ///
     /// # Panics
     ///
-    /// When it does not end within five minutes: then it is killed.
+    /// When it does not end within ten minutes: then it is killed.
     #[must_use = "say how it is to end"]
-    pub fn wait(mut self) -> Outcome {
+    pub fn wait(self) -> Outcome {
+        self.wait_up_to(LIMIT)
+    }
+
+    /// Waits for the end of a command that may rightly take longer than others.
+    ///
+    /// # Panics
+    ///
+    /// When it does not end within `limit` of its start: then it is killed.
+    #[must_use = "say how it is to end"]
+    pub fn wait_up_to(mut self, limit: Duration) -> Outcome {
         let mut ended = None;
         let mut peak = 0;
-        while ended.is_none() && self.start.elapsed() < LIMIT {
+        while ended.is_none() && self.start.elapsed() < limit {
             peak = peak_of(self.child.id()).unwrap_or(peak);
             ended = self.child.try_wait().expect("a child can be waited for");
             if ended.is_none() {
@@ -136,7 +146,7 @@ impl Running {
             elapsed,
             peak,
         };
-        assert!(!hung, "it was killed because it had not ended after {LIMIT:?}: {outcome}");
+        assert!(!hung, "it was killed because it had not ended after {limit:?}: {outcome}");
         outcome
     }
 }
@@ -161,7 +171,7 @@ impl Outcome {
     ///
     /// # Panics
     ///
-    /// When it cannot be started, or does not end within five minutes.
+    /// When it cannot be started, or does not end within ten minutes.
     #[must_use = "say how it is to end"]
     pub fn of(command: &mut Command) -> Self {
         Running::start(command).wait()
