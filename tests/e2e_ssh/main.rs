@@ -32,6 +32,7 @@ mod software;
 mod static_ip;
 mod stored;
 mod support;
+mod swap;
 mod system;
 mod system_disk;
 mod systemd;

@@ -1,8 +1,11 @@
 //! Reuses memories and stacks between calls, with wasmtime's pooling allocator.
 //!
 //! Mapping a plugin's memory, faulting its pages in and unmapping it takes longer than most calls. A slot stays mapped,
-//! and wasmtime resets the written pages, so each call still gets a new instance. Slots only save time: a call that
-//! gets none maps its own memory.
+//! and wasmtime resets all of it, so each call still gets a new instance. Slots only save time: a call that gets none
+//! maps its own memory.
+//!
+//! `pagemap_scan` would reset only the pages that the kernel reports as written. It stays off: it saves a tenth of a
+//! millisecond per step, and a page that it misses corrupts the next call.
 //!
 //! Only built-in plugins use slots, because their tables don't grow. For other plugins, the size of a slot would be an
 //! undocumented limit.
@@ -11,7 +14,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wasmtime::component::Linker;
-use wasmtime::{Enabled, Engine, PoolingAllocationConfig};
+use wasmtime::{Engine, PoolingAllocationConfig};
 
 use crate::state::State;
 use crate::{engine, preflight};
@@ -29,9 +32,6 @@ const INSTANCES: u32 = 8;
 
 /// The maximum entries of a table. A plugin with more gets no slots.
 const ENTRIES: usize = 4096;
-
-/// The bytes of written pages that stay resident in a slot between two calls.
-const RESIDENT: usize = 512 << 10;
 
 /// An engine with the pooling allocator.
 pub(crate) struct Slots {
@@ -60,14 +60,7 @@ impl Slots {
             .table_elements(ENTRIES)
             .total_core_instances(SLOTS * INSTANCES)
             .max_core_instances_per_component(INSTANCES)
-            .table_keep_resident(RESIDENT)
-            .pagemap_scan(Enabled::Auto);
-
-        // From 6.7 on, Linux reports which pages were written. Without that, wasmtime would keep and clear the first
-        // pages, which a plugin hardly uses.
-        if PoolingAllocationConfig::is_pagemap_scan_available() {
-            slots.linear_memory_keep_resident(RESIDENT);
-        }
+            .table_keep_resident(ENTRIES * size_of::<usize>());
 
         let engine = engine::start(slots.into())?;
         let linker = preflight::linker(&engine)?;
