@@ -1,11 +1,12 @@
 //! What is not a plugin, or not one for this program: said before anything runs.
 
+use std::os::unix::fs::DirEntryExt as _;
 use std::path::Path;
 
 use runbook_plugins::{Host, LoadError, Options};
 use runbook_traits::plugin::PluginError;
 
-use crate::support::{cache, host, limits, probe};
+use crate::support::{limits, probe};
 
 const MANIFEST: &str =
     r#"{"name":"odd","version":"1.0.0","summary":"Odd","action":[{"name":"do","summary":"Does nothing"}]}"#;
@@ -127,10 +128,19 @@ async fn what_does_not_fit_is_not_kept() {
 
 #[tokio::test]
 async fn preparing_fills_the_cache_and_takes_from_it() {
-    host(limits()).prepare("probe").await.unwrap();
-    let sha256 = runbook_packs::digest(probe());
-    let kept = std::fs::read_dir(cache()).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    assert_eq!(kept.filter(|name| name.starts_with(&sha256) && name.ends_with(".cwasm")).count(), 1);
+    // Not the shared cache, which may have code from other versions of wasmtime.
+    let dir = tempfile::tempdir().unwrap();
+    let cache = dir.path().join("kept");
+    let prepare = async || {
+        let host =
+            Host::new(Options { cache_dir: Some(cache.clone()), limits: limits(), ..Options::default() }).unwrap();
+        host.load("probe", probe()).unwrap();
+        host.prepare("probe").await.unwrap();
+        std::fs::read_dir(&cache).unwrap().map(|entry| entry.unwrap().ino()).collect::<Vec<_>>()
+    };
+    let files = prepare().await;
+    assert_eq!(files.len(), 1);
+    assert_eq!(prepare().await, files, "it was compiled again");
 }
 
 #[tokio::test]
