@@ -24,12 +24,13 @@ impl Swap {
 
 impl Drop for Swap {
     fn drop(&mut self) {
-        drop(Command::new("swapoff").arg(&self.0).status());
+        let is_off = Command::new("swapoff").arg(&self.0).status().is_ok_and(|status| status.success());
+        assert!(is_off || std::thread::panicking(), "this computer still swaps to {}", self.0);
     }
 }
 
 #[test]
-fn a_run_that_is_swapped_out_again_and_again_does_the_same() {
+fn a_run_that_is_swapped_out_writes_the_right_files() {
     let (lab, env) = (SshLab::start(2), TestEnv::new());
     let mut steps = String::new();
     for n in 0..ROUNDS {
