@@ -214,11 +214,12 @@ fn target_installed() -> Result<(), String> {
     ))
 }
 
-/// Returns the folder `plugins` in cargo's target folder. `out` is `PROFILE/build/PACKAGE/out` there. In a cross build
-/// it is one level deeper, in a folder for the target triple, on which the plugins don't depend.
+/// Returns the folder `plugins` in cargo's target folder. `out` is below `PROFILE/build` there. In a cross build it is
+/// one level deeper, in a folder for the target triple, on which the plugins don't depend.
 fn target_dir(out: &Path) -> Result<PathBuf, String> {
     let machine = env::var_os("TARGET");
-    let folder = out.ancestors().nth(4).ok_or_else(|| format!("{} is not in a target folder", out.display()))?;
+    let folder = out.ancestors().skip_while(|folder| !folder.ends_with("build")).nth(2);
+    let folder = folder.ok_or_else(|| format!("{} is not in a target folder", out.display()))?;
     let target = folder.parent().filter(|_| folder.file_name() == machine.as_deref()).unwrap_or(folder);
     Ok(target.join("plugins"))
 }

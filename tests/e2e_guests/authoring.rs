@@ -24,10 +24,14 @@ fn new(env: &TestEnv, language: &str) {
     author(env, &["plugin", "new", "envs", "--lang", language]).ok();
     if language == "js" {
         // What `npm ci` would fetch, as the stage has fetched it for the example, which has the same lock.
-        let from = tests_dir().join("../plugins/js/homeassistant/node_modules");
-        let copied = Command::new("cp").arg("-R").arg(from).arg(env.work().join("envs")).status();
-        assert!(copied.is_ok_and(|status| status.success()));
+        copy_packages(env, "../plugins/js/homeassistant");
     }
+}
+
+fn copy_packages(env: &TestEnv, project: &str) {
+    let from = tests_dir().join(project).join("node_modules");
+    let copied = Command::new("cp").arg("-R").arg(from).arg(env.work().join("envs")).status();
+    assert!(copied.is_ok_and(|status| status.success()));
 }
 
 #[test]
@@ -45,6 +49,32 @@ fn a_new_project_is_tested_built_and_runs() {
         env.run(&exec).ok().last_line("succeeded: 1 steps, 1 changed, 0 unchanged, 0 skipped, 0 failed");
         assert_eq!(std::fs::read_to_string(&wanted).expect("it was written"), "TZ=Europe/Berlin\nPORT=8080\n");
         env.run(&exec).ok().last_line("succeeded: 1 steps, 0 changed, 1 unchanged, 0 skipped, 0 failed");
+    }
+}
+
+#[test]
+fn sizes_are_numbers_with_the_old_and_the_new_build_tool() {
+    for tools in ["kept/js", "../plugins/js/homeassistant"] {
+        let env = world();
+        new(&env, "js");
+        copy_packages(&env, tools);
+        let sizes =
+            "const listed = machine.files.list(path.replace(/[^/]*$/, '')).find((it) => path.endsWith(it.name));
+            set = { SIZES: JSON.stringify([machine.files.stat(path).size, listed.stat.size, old.length]) };
+            const changed =";
+        let code = env.work().join("envs/plugin.js");
+        edit(&code, "const changed =", sizes);
+        edit(&code, "{ converge, verify }", "{ converge }");
+        let reads = "[[action.ask]]\ncall = \"files.read\"\non.path = \"/**\"\nreason = \"Lists.\"\n\n[[action.ask]]";
+        edit(&env.work().join("envs/plugin.toml"), "[[action.ask]]", reads);
+        author(&env, &["plugin", "build", "envs"]).ok();
+
+        // As long as what replaces it, so that the second look finds nothing to do.
+        let file = env.dir().join("example.env");
+        std::fs::write(&file, "SIZES=[00,00,00]\n").expect("it is our own");
+        env.grant("envs/examples/settings.toml");
+        env.run(&["exec", "envs/examples/settings.toml", "--var", &format!("file={}", file.display())]).ok();
+        assert_eq!(std::fs::read_to_string(&file).expect("it is there"), "SIZES=[17,17,17]\n", "{tools}");
     }
 }
 

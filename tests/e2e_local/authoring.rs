@@ -3,12 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use runbook_tests::{TestEnv, tests_dir};
+use runbook_tests::{TestEnv, target_dir, tests_dir};
 
 /// A world with cargo. What it compiles goes where the program's own plugins were compiled: so the SDK's dependencies are there.
 pub(crate) fn env() -> TestEnv {
-    let test = std::env::current_exe().expect("a process knows its own executable");
-    let target = test.ancestors().nth(3).expect("cargo puts tests three levels down").join("plugins");
+    let target = target_dir().join("plugins");
     let cargo = Path::new(env!("CARGO"));
     let bin = cargo.parent().expect("cargo lies in a folder");
     let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);

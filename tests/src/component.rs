@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Once;
 
+use crate::env::target_dir;
 use crate::tools::tests_dir;
 
 /// The built component of this name. The first call in a process builds all of them.
@@ -13,9 +14,8 @@ use crate::tools::tests_dir;
 /// When they do not build.
 pub fn component(name: &str) -> PathBuf {
     static BUILT: Once = Once::new();
-    // TARGET/PROFILE/deps/TEST: beside the host's own artefacts, where the tests of `runbook-plugins` build them, too.
-    let test = std::env::current_exe().expect("a process knows its own executable");
-    let target = test.ancestors().nth(3).expect("cargo puts tests three levels down").join("components");
+    // Where the tests of `runbook-plugins` build them, too.
+    let target = target_dir().join("components");
     BUILT.call_once(|| build(&target));
     target.join(format!("wasm32-wasip2/release/{name}.wasm"))
 }

@@ -168,9 +168,17 @@ pub fn shared_cache() -> PathBuf {
     target_dir().join("tmp/cache-of-tests")
 }
 
-pub(crate) fn target_dir() -> PathBuf {
+/// Cargo's target folder.
+pub fn target_dir() -> PathBuf {
+    let mut folder = profile_dir();
+    folder.pop();
+    folder
+}
+
+/// `TARGET/PROFILE`, in whose folder `build` cargo puts the tests.
+fn profile_dir() -> PathBuf {
     let test = std::env::current_exe().expect("a process knows its own executable");
-    test.ancestors().nth(3).expect("cargo puts tests three levels down").to_owned()
+    test.ancestors().find(|folder| folder.ends_with("build")).and_then(Path::parent).expect("cargo built it").to_owned()
 }
 
 /// The built `runbook`: what `RUNBOOK_TEST_BIN` names, else the one beside this test in the target directory. Cargo tells the path
@@ -179,8 +187,7 @@ fn program() -> PathBuf {
     if let Some(named) = std::env::var_os("RUNBOOK_TEST_BIN") {
         return named.into();
     }
-    let test = std::env::current_exe().expect("a process knows its own executable");
-    let built = test.parent().and_then(Path::parent).map(|profile| profile.join("runbook")).unwrap_or_default();
+    let built = profile_dir().join("runbook");
     assert!(
         built.is_file(),
         "{} is missing: build it first with `cargo build -p runbook-cli`, or run `tests/run`",

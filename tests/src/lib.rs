@@ -50,7 +50,7 @@ pub use component::component;
 pub use cuts::{cuts, every_cut};
 pub use docker::Docker;
 pub use docker_host::{DockerHost, DockerLab, DockerProcesses, LAB_REGISTRY};
-pub use env::{TestEnv, behind, shared_cache};
+pub use env::{TestEnv, behind, shared_cache, target_dir};
 pub use fixture::Fixture;
 pub use gateway::{Gateway, Mishap};
 pub use images::publish as publish_image;

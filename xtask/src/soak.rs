@@ -8,7 +8,7 @@
 //! target is fuzzed for ten minutes. For `fuzz` alone, N is that time in seconds. For all soaks together, N counts the evenings; there
 //! are ten times as many plans, and 3 random runbooks and 1 Docker host for every 100.
 //!
-//! `random` to `kubeadm` need root, and run behind `tests/chroot`, after a `tests/run`. `fuzz` needs a nightly compiler and cargo-fuzz.
+//! `random` to `kubeadm` need root, and run behind `tests/chroot`, after a `tests/run`. `fuzz` needs cargo-fuzz.
 
 use std::ops::Range;
 use std::path::Path;
@@ -254,7 +254,9 @@ fn fuzz_all(request: &Request, package: &str, corpora: &str) -> bool {
     let fuzz = |name: &str, limits: &[String]| {
         let found = format!("{package}/target/soak/{name}");
         let mut run = Command::new("cargo");
-        run.args(["+nightly", "fuzz", "run", "--fuzz-dir", package, name, &found, &format!("{corpora}/{name}"), "--"]);
+        // Rust has the sanitizer, but its flag is unstable.
+        run.env("RUSTC_BOOTSTRAP", "1");
+        run.args(["fuzz", "run", "--fuzz-dir", package, name, &found, &format!("{corpora}/{name}"), "--"]);
         run.args(limits).args(["-rss_limit_mb=2048", "-timeout=20", "-print_final_stats=1"]);
         std::fs::create_dir_all(Path::new("fuzz").join(&found)).is_ok() && ends_well(run.current_dir("fuzz"))
     };

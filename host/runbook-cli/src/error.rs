@@ -19,8 +19,14 @@ pub(crate) fn code_of(error: &ControllerError) -> u8 {
     }
 }
 
-/// Prints an error with its hints, and returns its exit code.
-pub(crate) fn report(error: &ControllerError) -> ExitCode {
+/// Prints the error with which the program ends, and returns its exit code.
+pub(crate) fn end_with(error: &ControllerError) -> ExitCode {
+    report(error);
+    ExitCode::from(code_of(error))
+}
+
+/// Prints an error with its hints.
+pub(crate) fn report(error: &ControllerError) {
     let red = Style::new().bold().fg_color(Some(AnsiColor::Red.into()));
     let cyan = Style::new().bold().fg_color(Some(AnsiColor::Cyan.into()));
     let mut out = anstream::stderr().lock();
@@ -33,5 +39,4 @@ pub(crate) fn report(error: &ControllerError) -> ExitCode {
     for hint in &error.hints {
         let _ = writeln!(out, "{cyan}hint:{cyan:#} {hint}");
     }
-    ExitCode::from(code_of(error))
 }

@@ -38,7 +38,7 @@ fn main() -> ExitCode {
     }
     let runtime = match builder.enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => return error::report(&ControllerError::internal(error)),
+        Err(error) => return error::end_with(&ControllerError::internal(error)),
     };
 
     let result = runtime.block_on(commands::run(args));
@@ -48,6 +48,6 @@ fn main() -> ExitCode {
     echo::restore();
     match result {
         Ok(code) => ExitCode::from(code),
-        Err(error) => error::report(&error),
+        Err(error) => error::end_with(&error),
     }
 }

@@ -101,7 +101,7 @@ fn describe(loaded: &LoadedRunbook, sheet: Option<&str>, has_secrets: bool, out:
         None => "`sh run print` prints the same steps",
     };
     let title = loaded.runbook.description.as_ref().unwrap_or(&loaded.runbook.name);
-    let date = jiff::Zoned::now().date().to_string();
+    let date = jiff::ZonedDateTime::now().date().to_string();
     let text = README.replace("@secrets@", secrets).replace("@paper@", paper).replace("@date@", &date);
     files::write(&out.join("README.txt"), format!("{title}\n\n{text}"))
 }

@@ -76,7 +76,7 @@ pub async fn sheet(
     });
     let logins = logins.collect();
     let source = SheetSource {
-        printed_at: jiff::Timestamp::now().to_zoned(clock::local_time()).strftime("%Y-%m-%d").to_string(),
+        printed_at: jiff::Timestamp::now().to_zoned_datetime(clock::local_time()).strftime("%Y-%m-%d").to_string(),
         program: env!("CARGO_PKG_VERSION").to_owned(),
         folder: inventory.folder,
         home: inventory.home,

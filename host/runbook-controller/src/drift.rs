@@ -99,7 +99,7 @@ fn milliseconds(time: Timestamp) -> u64 {
 }
 
 fn end_of(day: Date) -> Result<Timestamp, ControllerError> {
-    let end = day.to_datetime(Time::MAX).to_zoned(clock::local_time());
+    let end = day.to_datetime(Time::MAX).to_zoned_datetime(clock::local_time());
     end.map(|end| end.timestamp()).map_err(|error| ControllerError::usage(format!("{day}: {error}")))
 }
 

@@ -56,7 +56,7 @@ pub fn exists(run: &str) -> bool {
 /// Makes a name for a new run from the local time, such as `20261121-014502123-homelab-dr-3fa9`. Names aren't used for
 /// sorting; see [`order`].
 pub(crate) fn new_name(runbook: &str) -> String {
-    let time = jiff::Timestamp::now().to_zoned(clock::local_time()).strftime("%Y%m%d-%H%M%S%3f").to_string();
+    let time = jiff::Timestamp::now().to_zoned_datetime(clock::local_time()).strftime("%Y%m%d-%H%M%S%3f").to_string();
     let slug: String = runbook
         .chars()
         .map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' })

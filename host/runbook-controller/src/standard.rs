@@ -33,7 +33,9 @@ mod tests {
     async fn every_standard_plugin_fits_this_program() {
         assert!(find("core").is_some() && find("none").is_none());
         let test = std::env::current_exe().expect("a process knows its executable");
-        let cache = test.ancestors().nth(3).map(|target| target.join("tmp/cache-of-tests/runbook/components"));
+        // Cargo puts tests below `TARGET/PROFILE/build`.
+        let target = test.ancestors().skip_while(|folder| !folder.ends_with("build")).nth(2);
+        let cache = target.map(|target| target.join("tmp/cache-of-tests/runbook/components"));
         let start = |cache_dir| Host::new(Options { cache_dir, ..Options::default() }).expect("starts");
         let (host, own) = (start(cache), start(None));
         for StandardPlugin { name, own: part } in all() {

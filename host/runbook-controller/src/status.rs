@@ -63,7 +63,8 @@ pub fn gather(folder: &Path) -> Result<Status, ControllerError> {
     let of_items = items.iter().flat_map(|item| [&item.backup, &item.restore]);
     let facts = of_items.chain(&unprotected).chain(repositories.iter().flat_map(|it| &it.facts).map(|(_, fact)| fact));
     let sentence = attention.first().map_or_else(|| all_is_well(facts), |first| first.text.clone());
-    let (as_of, dates) = (Timestamp::now().to_zoned(zone).strftime("%Y-%m-%d %H:%M %Z").to_string(), calendar.dates);
+    let (as_of, dates) =
+        (Timestamp::now().to_zoned_datetime(zone).strftime("%Y-%m-%d %H:%M %Z").to_string(), calendar.dates);
     Ok(Status {
         sentence,
         at: now,

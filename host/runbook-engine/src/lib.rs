@@ -3,6 +3,7 @@
 //! The engine reaches plugins, machines and clusters only through the traits of `runbook_traits`.
 //!
 //! The groups of modules below are listed from the top down. Imports only go downwards, and a test forbids cycles.
+#![expect(clippy::result_large_err, reason = "a step ends early with its result, which happens once")]
 
 // Runs and steps: run > schedule > step > scope > attempt.
 mod attempt;

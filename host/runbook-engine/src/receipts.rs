@@ -128,7 +128,7 @@ fn is_cut(file: &File) -> std::io::Result<bool> {
     let Some(last) = file.metadata()?.len().checked_sub(1) else { return Ok(false) };
     let mut end = [0];
     file.read_exact_at(&mut end, last)?;
-    Ok(end != [b'\n'])
+    Ok(end != *b"\n")
 }
 
 #[cfg(test)]

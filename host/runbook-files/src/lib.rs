@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
+use runbook_features as _;
+
 /// The most bytes of a file that people write: a runbook, a configuration, a key or a password.
 const MAX_DOCUMENT: u64 = 16 << 20;
 

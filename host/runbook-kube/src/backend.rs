@@ -41,6 +41,7 @@ impl KubeBackend {
     /// copy files from machines, call [`KubeBackend::with_sources`].
     pub fn new(kubeconfigs: Box<dyn KubeconfigSource>) -> Self {
         // This only fails if a provider is already installed, which is fine.
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange, but SSH uses it already")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         Self {
             kubeconfigs,

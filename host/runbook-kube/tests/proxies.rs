@@ -71,6 +71,7 @@ fn identity(dir: &Path) -> (String, Arc<rustls::ServerConfig>) {
     let pem = std::fs::read(&certificate).unwrap();
     let certificates = CertificateDer::pem_slice_iter(&pem).map(Result::unwrap).collect();
     let key = PrivateKeyDer::from_pem_slice(&std::fs::read(&key).unwrap()).unwrap();
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, but SSH uses it already")]
     let ring = Arc::new(rustls::crypto::ring::default_provider());
     let config = rustls::ServerConfig::builder_with_provider(ring).with_safe_default_protocol_versions().unwrap();
     let config = config.with_no_client_auth().with_single_cert(certificates, key).unwrap();

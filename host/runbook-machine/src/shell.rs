@@ -267,7 +267,7 @@ mod tests {
             encode_for_worker(&item, "nonce", &mut has_write_code).and_then(|text| text.first().copied())
         };
         let letters = ["who", "ask", "look", "acquire", "write", "ask"].map(letter);
-        assert_eq!(letters, [b'F', b'F', b'F', b'L', b'F', b'F'].map(Some));
+        assert_eq!(letters, b"FFFLFF".map(Some));
         assert!(WORKER.changes.contains("sub change_file {") && WORKER.changes.contains("sub acquire {"));
     }
 }

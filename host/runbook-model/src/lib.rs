@@ -30,4 +30,6 @@ pub mod undo;
 pub mod undo_kube;
 pub mod words;
 
+use runbook_features as _;
+
 pub use runbook_manifest::{self as manifest, duration, size};

@@ -2,7 +2,7 @@
 
 use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 
 /// The reason why a timestamp is invalid. The message is a fragment that follows the invalid text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -25,7 +25,7 @@ pub enum TimestampError {
 /// The text is none of these, or is before 1970.
 pub fn parse(text: &str) -> Result<u64, TimestampError> {
     let text = text.trim();
-    let in_utc = |time: DateTime| time.to_zoned(TimeZone::UTC).map(|zoned: Zoned| zoned.timestamp());
+    let in_utc = |time: DateTime| time.to_zoned_datetime(TimeZone::UTC).map(|zoned: ZonedDateTime| zoned.timestamp());
     let time = match text.parse::<i64>() {
         Ok(seconds) => Timestamp::from_second(seconds),
         Err(_) => text

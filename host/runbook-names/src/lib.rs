@@ -16,6 +16,8 @@ use futures::future::BoxFuture;
 use hyper_util::client::legacy::connect::dns::Name;
 use tower::Service;
 
+use runbook_features as _;
+
 /// The last answer for each name and port.
 static ANSWERS: Mutex<BTreeMap<(String, u16), Vec<SocketAddr>>> = Mutex::new(BTreeMap::new());
 

@@ -361,7 +361,7 @@ fn time(text: &str, zone: &TimeZone) -> Result<Timestamp, Wrong> {
     let full = format!("{digits:0<14}");
     let civil = DateTime::strptime("%Y%m%d%H%M%S", &full).map_err(|_| wrong())?;
     let zone = if utc.is_some() { &TimeZone::UTC } else { zone };
-    let at = civil.to_zoned(zone.clone()).map_err(|_| wrong())?.timestamp();
+    let at = civil.to_zoned_datetime(zone.clone()).map_err(|_| wrong())?.timestamp();
     // OpenSSH uses the start of 1970 for "not set", and has no earlier times.
     if at.as_second() > 0 { Ok(at) } else { Err(wrong()) }
 }

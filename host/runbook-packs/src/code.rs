@@ -63,7 +63,7 @@ pub fn check_code(bytes: &[u8]) -> Result<(), CodeError> {
 }
 
 fn check_function(body: &FunctionBody<'_>) -> Result<(), CodeError> {
-    let length = body.range().len();
+    let length = body.as_bytes().len();
     if length > MAX_FUNCTION {
         return Err(CodeError::Function);
     }

@@ -208,5 +208,5 @@ fn push(names: &mut Vec<String>, name: &str) -> Result<(), ReadError> {
 }
 
 fn malformed(error: wasmparser::BinaryReaderError) -> ReadError {
-    ReadError::Malformed { message: error.message().to_owned(), offset: error.offset() as u64 }
+    ReadError::Malformed { message: error.message().to_owned(), offset: error.offset() }
 }

@@ -55,6 +55,7 @@ pub(crate) fn client(ca: Option<&[u8]>, connect: Duration) -> Result<Client, Tls
 }
 
 fn tls(ca: Option<&[u8]>) -> Result<ClientConfig, TlsSetupError> {
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, but SSH uses it already")]
     let ring = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(Arc::clone(&ring)).with_safe_default_protocol_versions()?;
     let Some(pem) = ca else {

@@ -30,7 +30,7 @@ impl MemoryPool {
         let wanted = held.saturating_add(more);
         let most = if wanted > SMALL { self.most - self.most / 4 } else { self.most };
         let fits = |taken: usize| taken.checked_add(more).filter(|all| *all <= most);
-        match self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits) {
+        match self.taken.try_update(Ordering::Relaxed, Ordering::Relaxed, fits) {
             Ok(_) => Ok(()),
             Err(taken) => Err(LimitExceeded::Together { wanted, taken, most }),
         }

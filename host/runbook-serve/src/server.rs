@@ -148,6 +148,7 @@ fn acceptor(certificate: &Path, key: &Path) -> Result<TlsAcceptor, ControllerErr
     let chain = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect);
     let chain = chain.map_err(|why| unusable(certificate, &why))?;
     let secret = PrivateKeyDer::from_pem_file(key).map_err(|why| unusable(key, &why))?;
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, but SSH uses it already")]
     let config = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, secret));

@@ -248,14 +248,12 @@ impl Dialer<'_> {
             return Err(HandshakeError::Reason(FailureReason::Handshake("no type of host key is left".to_owned())));
         }
 
-        let config = client::Config {
-            preferred,
-            nodelay: true,
-            keepalive_interval: route.keepalive,
-            keepalive_max: route.keepalive_max,
-            inactivity_timeout: inactivity(route),
-            ..client::Config::default()
-        };
+        let mut config = client::Config::default();
+        config.preferred = preferred;
+        config.nodelay = true;
+        config.keepalive_interval = route.keepalive;
+        config.keepalive_max = route.keepalive_max;
+        config.inactivity_timeout = inactivity(route);
 
         let events = Arc::new(SessionEvents::default());
         let agent = route.forwarded_agent.clone();

@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use russh::keys::ssh_key::certificate::CertType;
 use russh::keys::{Algorithm, Certificate, EcdsaCurve, HashAlg, PublicKey, PublicKeyOrCertificate};
-use russh::{Preferred, cipher};
+use russh::{Preferred, cipher, kex};
 
 use crate::config::FileError;
 use crate::known_hosts::{HostKey, HostNames, KnownHosts, Line, Match, match_pattern};
@@ -268,11 +268,18 @@ impl HostKeyPolicy {
         Preferred {
             host_key_certificates: if certified { key.clone().into() } else { Vec::new().into() },
             key: key.into(),
+            kex: key_exchanges().into(),
             cipher: ciphers().into(),
             compression: vec![russh::compression::NONE].into(),
             ..Preferred::DEFAULT
         }
     }
+}
+
+/// Returns russh's key exchanges, followed by the larger Diffie-Hellman groups. Hardened servers may offer only those.
+fn key_exchanges() -> Vec<kex::Name> {
+    let larger = [kex::DH_G16_SHA512, kex::DH_G18_SHA512, kex::DH_G17_SHA512, kex::DH_G15_SHA512];
+    [&Preferred::DEFAULT.kex[..], &larger].concat()
 }
 
 /// Returns the ciphers in order of preference. All are secure. AES-GCM comes first if this CPU has AES instructions, as

@@ -3,11 +3,11 @@
 use minijinja::{Error, ErrorKind, State, Value};
 
 /// The maximum number of operations in one template, such as reading a name, calling a filter or writing a piece of
-/// text.
-pub(crate) const MAX_OPERATIONS: u64 = 10_000_000;
+/// text. minijinja also counts one for each 64 bytes of text, and for every two items that it goes through.
+pub(crate) const MAX_OPERATIONS: u64 = 100_000_000;
 
 /// The maximum count of numbers that all calls of `range` in one template can produce. This needs its own limit,
-/// because a filter goes through all of them in one operation.
+/// because our filters go through all of them in one operation.
 const MAX_RANGE_ITEMS: usize = 2_000_000;
 
 /// Names the limit, if the error is that a template took too many operations.

@@ -23,17 +23,18 @@ export class Tree {
 
   /** What lies there, links not followed; null where nothing does. Never guessed. */
   stat(path) {
-    return ifFound(() => call(() => this.#raw.stat(path)));
+    const stat = ifFound(() => call(() => this.#raw.stat(path)));
+    return stat && withPlainSize(stat);
   }
 
   /** The entries of a directory, by name. */
   list(path) {
-    return call(() => this.#raw.list(path));
+    return call(() => this.#raw.list(path)).map(({ name, stat }) => ({ name, stat: withPlainSize(stat) }));
   }
 
   /** A file's bytes. */
   read(path) {
-    return call(() => this.#raw.read(path, READ_LIMIT));
+    return call(() => this.#raw.read(path, world.u64(READ_LIMIT)));
   }
 
   /** A file's content as text; null where there is no such file. */
@@ -74,6 +75,9 @@ export class Tree {
     return changed(call(() => this.#raw.ensureAbsent(path, effect(`remove ${path}`))));
   }
 }
+
+/** Plugins get the size as a number: a BigInt can't be added to one, or be put into outputs. */
+const withPlainSize = (stat) => ({ ...stat, size: Number(stat.size) });
 
 /** Whether a verdict says that something was, or will be, changed. */
 export const changed = (verdict) => verdict !== "unchanged";

@@ -45,6 +45,9 @@ async function noteFunctions(manifest) {
 }
 
 function entry(manifest) {
+  // componentize-qjs takes a BigInt for a `u64` from 0.5 on, and only a number before. A project keeps its version when its SDK is updated.
+  const { version } = JSON.parse(readFileSync("node_modules/componentize-qjs/package.json", "utf8"));
+  const u64 = /^0\.[0-4]\./.test(version) ? "Number" : "BigInt";
   return `import * as clusters from "runbook:kube/clusters@0.1.2";
 import * as machines from "runbook:ssh/machines@0.1.2";
 import * as run from "runbook:plugin/run@0.1.2";
@@ -52,7 +55,7 @@ import * as trees from "runbook:files/trees@0.1.2";
 import { component, connect } from "runbook-sdk";
 import { plugin } from "../plugin.js";
 
-connect({ clusters, machines, run, trees });
+connect({ clusters, machines, run, trees, u64: ${u64} });
 export const action = component(plugin, ${JSON.stringify(manifest)});
 `;
 }

@@ -76,7 +76,7 @@ pub(crate) enum Language {
     Rust,
     /// Python 3.11 or later, with componentize-py
     Python,
-    /// JavaScript, with Node.js 20 or later and componentize-qjs
+    /// JavaScript, with Node.js 26 or later and componentize-qjs
     Js,
 }
 

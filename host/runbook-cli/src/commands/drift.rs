@@ -73,7 +73,7 @@ async fn check(args: &args::Drift) -> Result<u8, ControllerError> {
             let message = Message { title: format!("{name} has drifted"), is_urgent: false, text: message };
             notify::send(to, message).await.map_err(|error| error.hint("the next run tells it again"))?;
         } else if is_shown {
-            let soon = (now.to_zoned(clock::local_time()).date()).saturating_add(1.month());
+            let soon = (now.to_zoned_datetime(clock::local_time()).date()).saturating_add(1.month());
             let step = shell_quote(&first.instance.step);
             hint(&format!("runbook drift {arguments} --accept {step} --until {soon} says nothing about it until then"));
         }
@@ -105,7 +105,7 @@ fn list(known: &DriftState, now: Timestamp) {
         let accepted = difference.accepted.as_ref().map(|accepted| {
             let until = Timestamp::from_millisecond(i64::try_from(accepted.until).unwrap_or(i64::MAX)).unwrap_or(now);
             let why = if accepted.because.is_empty() { String::new() } else { format!(": {}", accepted.because) };
-            format!(", accepted until {}{why}", until.to_zoned(clock::local_time()).date())
+            format!(", accepted until {}{why}", until.to_zoned_datetime(clock::local_time()).date())
         });
         let text = lines(std::slice::from_ref(difference));
         print(&format!("{}\n    since {age}{}", text.trim_end(), accepted.unwrap_or_default()));

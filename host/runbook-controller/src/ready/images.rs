@@ -52,7 +52,7 @@ impl NamedImages {
             let Uses::Include { runbook, inline, .. } = &step.uses else { continue };
             for inner in &runbook.steps {
                 // An included runbook has its own inputs, so this scope only applies to the steps of a block.
-                named.add(session, &step.id, inner, Some(&scope).filter(|_| *inline));
+                named.add(session, &step.id, inner, inline.then_some(&scope));
                 if let Uses::Include { runbook, .. } = &inner.uses {
                     walk(runbook, &mut |included| named.add(session, &step.id, included, None));
                 }

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 
 use jiff::civil::Date;
 use jiff::tz::{AmbiguousOffset, TimeZone};
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 
 const WEEKDAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 const MONTHS: [&str; 12] = [
@@ -223,18 +223,19 @@ impl ScheduleTime {
     }
 
     /// Returns the next times after `now`. `local` is the time zone of the machine with the timer.
-    pub fn next(&self, now: Timestamp, local: &TimeZone, count: usize) -> Vec<Zoned> {
+    pub fn next(&self, now: Timestamp, local: &TimeZone, count: usize) -> Vec<ZonedDateTime> {
         let zone = self.zone.as_ref().and_then(|name| TimeZone::get(name).ok()).unwrap_or_else(|| local.clone());
         let small = |field: &Field| Vec::from_iter(field.values.iter().filter_map(|value| i8::try_from(*value).ok()));
         let (hours, minutes, seconds) = (&small(&self.hours), &small(&self.minutes), &small(&self.seconds));
-        let dates = std::iter::successors(Some(now.to_zoned(zone.clone()).date()), |date| date.tomorrow().ok());
+        let dates =
+            std::iter::successors(Some(now.to_zoned_datetime(zone.clone()).date()), |date| date.tomorrow().ok());
         let dates = dates.take_while(|date| date.year() <= *YEARS.end()).filter(|date| self.has_date(*date));
         let times = dates.flat_map(|date| {
             let clock = hours.iter().flat_map(move |hour| minutes.iter().map(move |minute| (*hour, *minute)));
             clock.flat_map(move |(hour, minute)| seconds.iter().map(move |second| date.at(hour, minute, *second, 0)))
         });
         // A time that is skipped when the clocks change doesn't come.
-        let times = times.map(|time| zone.to_ambiguous_zoned(time));
+        let times = times.map(|time| zone.to_ambiguous_zoned_datetime(time));
         let times = times.filter(|time| !matches!(time.offset(), AmbiguousOffset::Gap { .. }));
         times.filter_map(|time| time.earlier().ok()).filter(|time| time.timestamp() > now).take(count).collect()
     }
@@ -341,7 +342,7 @@ mod tests {
         ];
         for text in shorthands.into_iter().chain(expressions) {
             let time = parsed(text);
-            let format = |time: Zoned| time.timestamp().strftime("%a %Y-%m-%d %H:%M:%S UTC").to_string();
+            let format = |time: ZonedDateTime| time.timestamp().strftime("%a %Y-%m-%d %H:%M:%S UTC").to_string();
             let ours: Vec<String> = time.next(now, &berlin, 5).into_iter().map(format).collect();
             assert_eq!(ours, by_systemd(text, now), "{text}");
             assert_eq!(ours, by_systemd(&time.calendars()[0], now), "{text}");

@@ -22,10 +22,11 @@ pub(super) struct Calendar {
 impl Calendar {
     pub(super) fn new(now: u64, zone: &TimeZone) -> Self {
         let today = Timestamp::from_millisecond(i64::try_from(now).unwrap_or_default()).unwrap_or_default();
-        let today = today.to_zoned(zone.clone()).date();
+        let today = today.to_zoned_datetime(zone.clone()).date();
         let days = Vec::from_iter((1 - NIGHTS as i64..=1).map(|days| today.saturating_add(days.days())));
         let start = |day: &jiff::civil::Date| {
-            u64::try_from(day.to_zoned(zone.clone()).map_or(0, |it| it.timestamp().as_millisecond())).unwrap_or(0)
+            u64::try_from(day.to_zoned_datetime(zone.clone()).map_or(0, |it| it.timestamp().as_millisecond()))
+                .unwrap_or(0)
         };
         let dates = days.iter().take(NIGHTS).map(ToString::to_string).collect();
         Self { now, dates, starts: days.iter().map(start).collect() }

@@ -433,7 +433,7 @@ fn loops_of_a_template_are_limited() {
     };
     for (template, limit) in [
         (nested("range(9000)", ""), "`range` can produce at most 2 million numbers"),
-        (nested("all", ""), "at most 10 million operations"),
+        (nested("all", ""), "at most 100 million operations"),
         (nested("all", &"x".repeat(4096)), "at most 64 MiB of text"),
     ] {
         let error = rendered(&template).expect_err("it is refused");
@@ -442,4 +442,8 @@ fn loops_of_a_template_are_limited() {
     // The limit applies to each template separately.
     let pairs = "{% for a in range(300) %}{% for b in range(300) %}x{% endfor %}{% endfor %}";
     assert_eq!(rendered(pairs), Ok(Some("x".repeat(90_000))));
+    // A blocklist without its exceptions is within it, although each search counts by its length.
+    let blocked = "{% set allowed = range(1000) | list %}\
+                   {% for n in range(30000) %}{% if n not in allowed %}x{% endif %}{% endfor %}";
+    assert_eq!(rendered(blocked), Ok(Some("x".repeat(29_000))));
 }

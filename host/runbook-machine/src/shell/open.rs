@@ -151,7 +151,7 @@ impl ShellOpener {
 
     /// Tries a wrong password only once, since PAM may lock the account.
     async fn start_root_unless_refused(&self) -> Result<(Process, HelperKind), CallError> {
-        let last_try = Some(self.last_try.lock().await).filter(|_| self.password.is_some());
+        let last_try = self.password.is_some().then_some(self.last_try.lock().await);
         let last_try = last_try.filter(|it| !matches!(**it, Some(PasswordTry::Accepted)));
         if let Some(Some(PasswordTry::Refused { password, login_round, error })) = last_try.as_deref()
             && *password == self.password

@@ -95,9 +95,9 @@ pub(crate) async fn read(
     if cache.found.is_none() {
         let what = "looking for what is due";
         let answer = script_fields(machine, machine.privileged(), Lane::Read, || item(what, READ, &[]), ctx).await?;
-        let listed = answer.get(1..).unwrap_or_default().chunks_exact(2).filter_map(|note| {
-            let (step, host) = note[0].rsplit_once('@')?;
-            if host == machine.name { parse(step, &note[1]) } else { None }
+        let listed = answer.get(1..).unwrap_or_default().as_chunks().0.iter().filter_map(|[name, note]| {
+            let (step, host) = name.rsplit_once('@')?;
+            if host == machine.name { parse(step, note) } else { None }
         });
         cache.found = Some(listed.map(|due| (due.step.clone(), due)).collect());
     }

@@ -102,6 +102,7 @@ impl Identity {
     fn config(&self) -> Arc<rustls::ServerConfig> {
         let certificates = CertificateDer::pem_slice_iter(&self.certificate).map(Result::unwrap).collect();
         let key = PrivateKeyDer::from_pem_slice(&self.key).unwrap();
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange, but SSH uses it already")]
         let ring = Arc::new(rustls::crypto::ring::default_provider());
         let config = rustls::ServerConfig::builder_with_provider(ring).with_safe_default_protocol_versions().unwrap();
         Arc::new(config.with_no_client_auth().with_single_cert(certificates, key).unwrap())

@@ -45,7 +45,10 @@ impl<'a> Clock<'a> {
 
     fn format(&self, at: u64, how: &str) -> String {
         let stamp = i64::try_from(at).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-        stamp.map_or_else(|| at.to_string(), |stamp| stamp.to_zoned(self.zone.clone()).strftime(how).to_string())
+        stamp.map_or_else(
+            || at.to_string(),
+            |stamp| stamp.to_zoned_datetime(self.zone.clone()).strftime(how).to_string(),
+        )
     }
 
     /// Formats a time as "14:02:11", with the date if it isn't on the reference day.

@@ -66,6 +66,7 @@ pub(crate) struct LoginFailure {
 }
 
 /// Logs in on a connection whose host key has been accepted.
+#[expect(clippy::result_large_err, reason = "it happens once for each connection")]
 pub(crate) async fn authenticate(
     handle: &mut Handle<ClientHandler>,
     events: &SessionEvents,

@@ -75,5 +75,5 @@ pub(super) fn time(value: &str) -> Option<Duration> {
         };
         seconds = seconds.checked_add(number.take()?.checked_mul(unit)?)?;
     }
-    Some(Duration::from_secs(seconds.checked_add(number.unwrap_or(0))?)).filter(|_| !value.is_empty())
+    (!value.is_empty()).then_some(Duration::from_secs(seconds.checked_add(number.unwrap_or(0))?))
 }

@@ -375,6 +375,30 @@ async fn the_known_type_of_key_is_asked_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_server_may_offer_just_one_current_algorithm() {
+    let lab = Lab::new();
+    for config in [
+        "KexAlgorithms curve25519-sha256",
+        "KexAlgorithms curve25519-sha256@libssh.org",
+        "KexAlgorithms diffie-hellman-group-exchange-sha256",
+        "KexAlgorithms diffie-hellman-group14-sha256",
+        "KexAlgorithms diffie-hellman-group16-sha512",
+        "KexAlgorithms diffie-hellman-group18-sha512",
+        "Ciphers chacha20-poly1305@openssh.com",
+        "Ciphers aes256-gcm@openssh.com",
+        "Ciphers aes128-ctr\nMACs hmac-sha2-256",
+        "Ciphers aes192-ctr\nMACs hmac-sha2-512",
+        "Ciphers aes256-ctr\nMACs hmac-sha2-256-etm@openssh.com",
+        "Ciphers aes256-ctr\nMACs hmac-sha2-512-etm@openssh.com",
+    ] {
+        let server = lab.server_with(config);
+        let connected = timeout(LONG, connect(&lab.endpoint(&server), &lab.options())).await.unwrap();
+        let transport = connected.unwrap_or_else(|error| panic!("{config}: {error}"));
+        assert_eq!(exec(&transport, "echo here").await.text(), "here");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn host_certificates() {
     let lab = Lab::new();
     let ca = lab.keygen("ca", &["-t", "ed25519", "-N", ""]);

@@ -144,7 +144,7 @@ fn add_stack(steps: &mut Steps, survey: &Survey<'_>, at: usize, mut earlier: Vec
             ("compose/up", with)
         }
     };
-    let only = |names: Vec<&String>| ("services", json!(Some(names).filter(|_| stack.record.is_none())));
+    let only = |names: Vec<&String>| ("services", json!(stack.record.is_none().then_some(names)));
     if let Some(text) = added.filter(|_| stack.record.is_none()) {
         add("_mounts", "core/file", &[("path", json!(join(&folder, ADDED))), ("content", json!(text))]);
     }

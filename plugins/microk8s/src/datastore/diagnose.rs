@@ -273,7 +273,7 @@ fn repair<'a>(survey: &Survey<'a>, serving: &Serving<'_, 'a>, unchecked: Option<
             lead.name()
         );
     }
-    let mut lines = survey.describe(Some(&lead.loadable).filter(|_| !sick.is_empty()));
+    let mut lines = survey.describe((!sick.is_empty()).then_some(&lead.loadable));
     lines.extend(Loss::describe_absent(&serving.members));
     lines.extend(unchecked.map(|said| format!("SQLite's check of the running database couldn't be made: {said}")));
     for node in survey.nodes.iter().filter(|node| serving.lacks(node) > 0) {

@@ -68,7 +68,7 @@ impl<'a> Basis<'a> {
                     copy.name, newest.name
                 ));
             }
-            basis.add(layout, entry, side, datasets, Some(snapshot.name.as_str()).filter(|_| chosen != NEWEST));
+            basis.add(layout, entry, side, datasets, (chosen != NEWEST).then_some(snapshot.name.as_str()));
         }
         sort(&mut basis.members, Side::Live)?;
         Ok(basis)
