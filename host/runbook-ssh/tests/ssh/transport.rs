@@ -165,6 +165,14 @@ async fn ssh_bulk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn ssh_bulk_while_the_session_keys_change() {
+    let lab = Lab::new();
+    let server = lab.server_with("RekeyLimit 4M\nLogLevel DEBUG1");
+    bulk(&up(&lab.endpoint(&server), &lab.options()).await).await;
+    assert!(server.log().matches("SSH2_MSG_NEWKEYS received").count() > 10, "{}", server.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn ssh_bulk_on_a_connection_of_its_own() {
     let lab = Lab::new();
     let server = lab.server();
@@ -468,12 +476,13 @@ fn auth_text(error: &ConnectError) -> String {
 async fn keys_in_files() {
     let lab = Lab::new();
     lab.keygen("rsa", &["-t", "rsa", "-b", "2048", "-N", ""]);
+    lab.keygen("small", &["-t", "rsa", "-b", "1024", "-m", "PEM", "-N", ""]);
     lab.keygen("pem", &["-t", "ecdsa", "-m", "PEM", "-N", ""]);
     lab.keygen("secret", &["-t", "ed25519", "-N", "open sesame"]);
     lab.keygen("secret-pem", &["-t", "rsa", "-b", "2048", "-m", "PKCS8", "-N", "open sesame"]);
     let server = lab.server();
     let mut endpoint = lab.endpoint(&server);
-    for name in ["rsa", "pem"] {
+    for name in ["rsa", "small", "pem"] {
         lab.authorize(&[name]);
         endpoint.identity_file = Some(lab.path(name));
         up(&endpoint, &lab.options()).await;
