@@ -108,7 +108,7 @@ fn embed_projects(root: &Path, out: &Path) -> Result<(), String> {
     let mut files = files_below(&rust, &rust)?;
     // The template's manifest is `Cargo.toml.in`, because cargo treats every Cargo.toml in a repository as a package.
     for (name, _) in &mut files {
-        name.truncate(name.strip_suffix(".in").unwrap_or(name).len());
+        name.truncate(name.trim_suffix(".in").len());
     }
     // A project starts with the versions that the standard plugins are tested with. Cargo drops the unused entries.
     files.push(("Cargo.lock".to_owned(), root.join("plugins/Cargo.lock")));
@@ -172,7 +172,7 @@ fn files_below(top: &Path, folder: &Path) -> Result<Vec<(String, PathBuf)>, Stri
         if path.is_dir() {
             found.extend(files_below(top, &path)?);
         } else {
-            let name = path.strip_prefix(top).unwrap_or(&path);
+            let name = path.trim_prefix(top);
             found.push((name.to_string_lossy().into_owned(), fs::canonicalize(&path).unwrap_or(path.clone())));
         }
     }

@@ -16,7 +16,7 @@ fn world(steps: &str) -> (TestEnv, PathBuf) {
 
 fn names(dir: &PathBuf) -> Vec<String> {
     let tree = Tree::of(dir);
-    tree.paths().filter(|p| !p.as_os_str().is_empty()).map(|p| p.display().to_string()).collect()
+    tree.paths().filter(|p| !p.is_empty()).map(|p| p.display().to_string()).collect()
 }
 
 #[test]

@@ -197,7 +197,7 @@ fn a_person_picks_one_of_several() {
     env.run(&["exec", "x.toml", "--yes"]).code(2);
     let out = env.run(&["exec", "x.toml", "--approve", "pick=c"]).code(6);
     assert!(out.stderr.contains("choose one of a, b"), "{out}");
-    assert!(Tree::of(&scratch).paths().all(|path| path.as_os_str().is_empty()), "nothing was done");
+    assert!(Tree::of(&scratch).paths().all(|path| path.is_empty()), "nothing was done");
     env.run(&["plan", "x.toml"]).ok();
     env.run(&["exec", "x.toml", "--approve", "pick=b"]).ok();
     assert!(scratch.join("used-b").exists() && !scratch.join("used-a").exists());

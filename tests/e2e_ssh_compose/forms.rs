@@ -18,7 +18,7 @@ const OTHERS: [&str; 4] = [
 /// Lists the names of the forms for random hosts.
 pub(crate) fn random_forms() -> Vec<&'static str> {
     let lines = RANDOM.into_iter().flat_map(str::lines);
-    lines.filter_map(|line| line.strip_prefix("form_")?.strip_suffix("() {")).collect()
+    lines.filter_map(|line| line.strip_circumfix("form_", "() {")).collect()
 }
 
 /// One use of a form.

@@ -182,7 +182,7 @@ impl Machine {
     /// When the machine is off.
     pub fn path(&self, path: impl AsRef<Path>) -> PathBuf {
         let path = path.as_ref();
-        PathBuf::from(format!("/proc/{}/root", self.pid())).join(path.strip_prefix("/").unwrap_or(path))
+        PathBuf::from(format!("/proc/{}/root", self.pid())).join(path.trim_prefix("/"))
     }
 
     /// Writes a file of the machine, and the directories above it; on or off.
@@ -194,7 +194,7 @@ impl Machine {
         let path = path.as_ref();
         let real = match self.running {
             Some(_) => self.path(path),
-            None => self.layer().join(path.strip_prefix("/").unwrap_or(path)),
+            None => self.layer().join(path.trim_prefix("/")),
         };
         put(&real, content, mode);
     }

@@ -76,7 +76,7 @@ impl Tree {
         if self.entries.get(Path::new(path)).is_some_and(gone) {
             self.entries.remove(Path::new(path));
         }
-        for above in Path::new(path).ancestors().skip(1).filter(|above| !above.as_os_str().is_empty()) {
+        for above in Path::new(path).ancestors().skip(1).filter(|above| !above.is_empty()) {
             let holds_something = self.entries.keys().any(|other| other != above && other.starts_with(above));
             if holds_something {
                 break;

@@ -25,7 +25,7 @@ pub(crate) struct SftpFolder {
 impl Place {
     /// Parses a place. `None` if it is neither an absolute path nor an address.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let path = text.strip_prefix("local:").unwrap_or(text);
+        let path = text.trim_prefix("local:");
         if path.starts_with('/') {
             return Some(Self::Folder(path.to_owned()));
         }

@@ -36,7 +36,7 @@ pub(crate) fn write_new(path: &str, text: &str) -> Result<(), ControllerError> {
 /// Creates a file and its folders, and makes a script executable. Fails if the file exists.
 pub(crate) fn write_new_bytes(path: &Path, bytes: &[u8]) -> Result<(), ControllerError> {
     let failed = |error: io::Error| ControllerError::usage(format!("{} cannot be written: {error}", path.display()));
-    if let Some(folder) = path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
+    if let Some(folder) = path.parent().filter(|folder| !folder.is_empty()) {
         std::fs::create_dir_all(folder).map_err(failed)?;
     }
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode_for(bytes)).open(path).map_err(failed)?;

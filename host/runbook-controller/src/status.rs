@@ -109,7 +109,7 @@ pub fn retire(folder: &Path, subjects: &[String]) -> Result<(), ControllerError>
 
 /// Returns the limits that the jobs beside a runbook set. One that can't be read sets none.
 pub fn age_limits(runbook: &Path) -> AgeLimits {
-    let folder = runbook.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let folder = runbook.parent().filter(|it| !it.is_empty()).unwrap_or(Path::new("."));
     let mut verdict = Verdict::new(folder, clock::now_ms());
     let jobs = outline::canonical(folder).and_then(|root| schedules::all(&root, &mut verdict));
     // Reading the journals takes time.

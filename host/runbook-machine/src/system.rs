@@ -52,7 +52,7 @@ async fn read_facts(machine: &Arc<Machine>, ctx: &CallContext) -> Result<Facts, 
 /// Returns a value from os-release. The file is parsed as data, and never run.
 pub(crate) fn os_release(text: &str, key: &str) -> Option<String> {
     let value = text.lines().find_map(|line| line.trim().strip_prefix(key)?.strip_prefix('='))?.trim();
-    let quoted = ['"', '\''].iter().find_map(|q| value.strip_prefix(*q)?.strip_suffix(*q));
+    let quoted = ['"', '\''].iter().find_map(|q| value.strip_circumfix(*q, *q));
     let mut out = String::new();
     let mut chars = quoted.unwrap_or(value).chars();
     while let Some(c) = chars.next() {

@@ -93,7 +93,7 @@ fn path_covers(granted: Option<&str>, asked: Option<&str>) -> bool {
     match (granted, asked) {
         (Some(granted), Some(asked)) => {
             let below = granted.strip_suffix("/**");
-            granted == asked || below.is_some_and(|top| at_or_below(asked.strip_suffix("/**").unwrap_or(asked), top))
+            granted == asked || below.is_some_and(|top| at_or_below(asked.trim_suffix("/**"), top))
         }
         (granted, asked) => granted == asked,
     }

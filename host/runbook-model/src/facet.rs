@@ -25,7 +25,7 @@ impl Facet {
         let part = part.strip_prefix("path:").map(|path| format!("path:{}", normalize_path(path))).unwrap_or(part);
         // For systemd, `etcd` and `etcd.service` are the same unit.
         let part = match part.strip_prefix("service:").map(|rest| rest.split_at(rest.find(':').unwrap_or(rest.len()))) {
-            Some((unit, rest)) => format!("service:{}{rest}", unit.strip_suffix(".service").unwrap_or(unit)),
+            Some((unit, rest)) => format!("service:{}{rest}", unit.trim_suffix(".service")),
             None => part,
         };
         Self { target: target.clone(), part: Some(part) }

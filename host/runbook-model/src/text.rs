@@ -55,7 +55,7 @@ pub fn read(bytes: &[u8]) -> Result<String, NotText> {
             }
         }
         None => {
-            let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+            let bytes = bytes.trim_prefix(b"\xef\xbb\xbf");
             std::str::from_utf8(bytes).map_err(|error| not_utf8(bytes, error.valid_up_to()))?.to_owned()
         }
     };

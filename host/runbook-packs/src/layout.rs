@@ -332,7 +332,7 @@ pub fn write_dir(image: &Image, dir: &Path) -> Result<(), LayoutError> {
 
 fn write_atomically(path: &Path, content: &[u8]) -> Result<(), LayoutError> {
     let folder = match path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => parent,
+        Some(parent) if !parent.is_empty() => parent,
         _ => Path::new("."),
     };
     // Use the same permissions as for any other new file of this user.

@@ -376,7 +376,7 @@ impl Lock {
             text += "\n[[plugin]]\n";
             // Only replace the last line, because a name could contain the same text.
             let head = toml::to_string(&head).unwrap_or_default();
-            text += head.strip_suffix("granted = []\n").unwrap_or(&head);
+            text += head.trim_suffix("granted = []\n");
             text += "granted = [\n";
             text += &granted.iter().map(|line| format!("    {line},\n")).collect::<String>();
             text += "]\n";

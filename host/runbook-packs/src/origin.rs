@@ -135,7 +135,7 @@ pub fn pack_of_tag(tag: &str) -> Option<&str> {
 /// Returns the version that a tag names: `1.2.0`, `v1.2.0` or `pack/NAME/1.2.0`.
 pub fn version_of_tag(tag: &str) -> Option<Version> {
     let last = if pack_of_tag(tag).is_some() { tag.rsplit('/').next()? } else { tag };
-    Version::parse(last.strip_prefix('v').unwrap_or(last)).ok()
+    Version::parse(last.trim_prefix('v')).ok()
 }
 
 #[cfg(test)]

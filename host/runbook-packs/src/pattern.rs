@@ -75,8 +75,8 @@ pub(crate) fn check(action: &Action, ask: &Ask) -> Vec<PatternError> {
         check_argv(argv, &mut wrong);
     }
     if let Some(path) = &on.path {
-        let stem = path.strip_suffix(" -> *").unwrap_or(path);
-        let stem = stem.strip_suffix("/**").unwrap_or(stem);
+        let stem = path.trim_suffix(" -> *");
+        let stem = stem.trim_suffix("/**");
         let climbs = path.split('/').any(|part| part == "..");
         if !(path.starts_with('/') || path.starts_with("${input.")) || climbs || stem.contains('*') {
             wrong.push(PatternError::Path(path.clone()));
@@ -175,7 +175,7 @@ fn check_argv(argv: &[String], wrong: &mut Vec<PatternError>) {
 
 /// Checks that a star only occurs as the last character.
 fn star_at_end(text: &str, wrong: &mut Vec<PatternError>) {
-    if text.strip_suffix('*').unwrap_or(text).contains('*') {
+    if text.trim_suffix('*').contains('*') {
         wrong.push(PatternError::Star(text.to_owned()));
     }
 }

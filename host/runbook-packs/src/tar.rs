@@ -180,11 +180,7 @@ impl Header {
         }
         let name = block[NAME].split(|b| *b == 0).next()?;
         let name = std::str::from_utf8(name).ok()?;
-        Some(Self {
-            name: name.strip_prefix("./").unwrap_or(name).to_owned(),
-            size: octal(&block[SIZE])?,
-            kind: block[KIND],
-        })
+        Some(Self { name: name.trim_prefix("./").to_owned(), size: octal(&block[SIZE])?, kind: block[KIND] })
     }
 }
 

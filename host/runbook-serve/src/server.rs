@@ -136,7 +136,7 @@ fn origin_of(url: &str, is_secure: bool) -> Result<String, ControllerError> {
     let host = uri.and_then(|uri| Some(uri.authority()?.as_str().to_ascii_lowercase())).filter(|it| !it.contains('@'));
     let host =
         host.ok_or_else(|| ControllerError::usage(format!("--url {url}: write it as {scheme}://HOST[:PORT]")))?;
-    Ok(format!("{scheme}://{}", host.strip_suffix(usual_port).unwrap_or(&host)))
+    Ok(format!("{scheme}://{}", host.trim_suffix(usual_port)))
 }
 
 fn acceptor(certificate: &Path, key: &Path) -> Result<TlsAcceptor, ControllerError> {

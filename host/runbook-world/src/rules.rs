@@ -167,7 +167,7 @@ fn match_argv(pattern: &[String], argv: &[String]) -> Option<BTreeMap<String, St
     let mut captures = BTreeMap::new();
     let mut words = argv.iter();
     for part in pattern {
-        if let Some(name) = part.strip_prefix('{').and_then(|part| part.strip_suffix("...}")) {
+        if let Some(name) = part.strip_circumfix('{', "...}") {
             let rest: Vec<&str> = words.by_ref().map(String::as_str).collect();
             captures.insert(name.to_owned(), rest.join(" "));
         } else {

@@ -270,7 +270,7 @@ pub(crate) fn read_files(ended: Ended, path: &str, without: &[String]) -> Result
     let own = crate::paths::literal(path.trim_end_matches('/'));
     let mut measure = Measure {
         origin: read_origin(&lines).unwrap_or_default(),
-        without: without.iter().map(|it| it.strip_prefix(&own).unwrap_or(it).to_owned()).collect(),
+        without: without.iter().map(|it| it.trim_prefix(&own).to_owned()).collect(),
         all: Amount { files, bytes },
         lasting: Amount { files: lasting_files, bytes: lasting_bytes },
         compacted,

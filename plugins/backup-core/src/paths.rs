@@ -50,7 +50,7 @@ pub fn is_below(path: &str, folder: &str) -> bool {
 
 /// Returns the place of `path` after the folder `from`, which contains it, has become `to`.
 pub fn rebase(path: &str, from: &str, to: &str) -> String {
-    join(to, path.strip_prefix(from).unwrap_or(path).trim_start_matches('/'))
+    join(to, path.trim_prefix(from).trim_start_matches('/'))
 }
 
 /// Resolves `path` against `folder`, and removes `.` and `..` from it.

@@ -206,7 +206,7 @@ impl<'a> Backups<'a> {
         let entries = self.entries(&snapshot.id, &[folder])?;
         let lines = if entries.is_empty() { entries } else { self.entries(&snapshot.id, &entries)? };
         let named = |end: &'static str| {
-            lines.iter().filter_map(move |line| line.strip_prefix(folder)?.strip_prefix('/')?.strip_suffix(end))
+            lines.iter().filter_map(move |line| line.strip_prefix(folder)?.strip_circumfix('/', end))
         };
         let mut volumes = Vec::new();
         for name in named("/_data") {

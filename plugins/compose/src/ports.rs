@@ -71,7 +71,7 @@ impl Listeners {
 
 /// True for a loopback address as /proc/net has it on a little-endian host: words of 32 bits in hexadecimal.
 fn is_loopback(address: &str) -> bool {
-    let four = address.strip_prefix("0000000000000000FFFF0000").unwrap_or(address);
+    let four = address.trim_prefix("0000000000000000FFFF0000");
     four.len() == 8 && four.ends_with("7F") || address == "00000000000000000000000001000000"
 }
 

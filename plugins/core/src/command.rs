@@ -190,7 +190,7 @@ pub(crate) fn script(input: ScriptInput) -> Result<Outputs> {
 /// Whether "$1", "${2}", "$@" and the like stand in a script.
 fn asks_for_arguments(script: &str) -> bool {
     script.split('$').skip(1).any(|rest| {
-        let rest = rest.strip_prefix('{').unwrap_or(rest);
+        let rest = rest.trim_prefix('{');
         rest.starts_with(|c: char| matches!(c, '1'..='9' | '@' | '*' | '#'))
     })
 }

@@ -253,7 +253,7 @@ fn remote(machine: &Machine, repo: &str, version: &str, ssh: Option<(&str, Strin
     let text = look.reads(["network"]).observe()?.ok()?.text();
     let find =
         |name: &str| text.lines().find_map(|line| line.strip_suffix(name)?.strip_suffix('\t').map(str::to_owned));
-    let main = text.lines().find_map(|line| line.strip_prefix("ref: refs/heads/")?.strip_suffix("\tHEAD"));
+    let main = text.lines().find_map(|line| line.strip_circumfix("ref: refs/heads/", "\tHEAD"));
     let branch = if version == "HEAD" { main.unwrap_or_default() } else { version };
     if let Some(commit) = find(&format!("refs/heads/{branch}")) {
         return Ok((commit, branch.to_owned()));

@@ -178,7 +178,7 @@ impl<'a> Service<'a> {
 
     /// Whether a file of Podman's has its name: `web.container` for `web.service`.
     fn is_quadlet(&self) -> Result<bool> {
-        let name = self.name.strip_suffix(".service").unwrap_or(self.name);
+        let name = self.name.trim_suffix(".service");
         let folder = match self.user {
             None => "/etc/containers/systemd".to_owned(),
             Some(user) => format!("/home/{user}/.config/containers/systemd"),
@@ -189,7 +189,7 @@ impl<'a> Service<'a> {
 
     /// `getty@`: it stands for its instances, and is none itself.
     fn is_template(&self) -> bool {
-        self.name.strip_suffix(".service").unwrap_or(self.name).ends_with('@')
+        self.name.trim_suffix(".service").ends_with('@')
     }
 
     /// A template can be enabled (as the instance that it names) and disabled (with all of its instances).

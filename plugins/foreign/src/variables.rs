@@ -40,7 +40,7 @@ impl Variables {
                 None => after.split_at(name_length(after)),
             };
             (filled, rest) = match expression {
-                "" => (filled + "$", next.strip_prefix('$').unwrap_or(next)),
+                "" => (filled + "$", next.trim_prefix('$')),
                 expression => (filled + &self.evaluate(expression), next),
             };
         }

@@ -55,7 +55,7 @@ impl Manifest {
     pub fn fill_in_scripts(&mut self) -> Result<(), ScriptError> {
         let (scripts, mut left) = (std::mem::take(&mut self.scripts), MOST_BYTES);
         for argument in self.arguments().filter(|_| !scripts.is_empty()) {
-            let Some(index) = argument.strip_prefix(OPEN).and_then(|rest| rest.strip_suffix('}')) else { continue };
+            let Some(index) = argument.strip_circumfix(OPEN, '}') else { continue };
             let script = index.parse().ok().and_then(|index: usize| scripts.get(index)).ok_or(ScriptError::Missing)?;
             left = left.checked_sub(script.len()).ok_or(ScriptError::TooLarge)?;
             argument.clone_from(script);

@@ -221,8 +221,8 @@ fn check_ask(ask: &Ask, inputs: &mut Inputs<'_>, say: &mut dyn FnMut(String)) {
         say("the program itself may not be a wildcard".to_owned());
     }
     if let Some(path) = path {
-        let named = path.strip_suffix(" -> *").unwrap_or(path);
-        let stem = named.strip_suffix("/**").unwrap_or(named);
+        let named = path.trim_suffix(" -> *");
+        let stem = named.trim_suffix("/**");
         if !path.starts_with(['/', '$']) || stem.contains('*') || path.split('/').any(|part| part == "..") {
             say(format!(
                 "{path:?} must be absolute or begin with an input, without `..`, and with a star only as a final `/**`"
@@ -233,7 +233,7 @@ fn check_ask(ask: &Ask, inputs: &mut Inputs<'_>, say: &mut dyn FnMut(String)) {
 }
 
 fn check_star(text: &str, say: &mut dyn FnMut(String)) {
-    if text.strip_suffix('*').unwrap_or(text).contains('*') {
+    if text.trim_suffix('*').contains('*') {
         say(format!("{text:?}: a `*` may only stand at its end, and `**` only as the last argument"));
     }
 }

@@ -223,7 +223,7 @@ pub fn ensure_block(text: &str, marker: &Marker, content: &str) -> Result<String
 fn lines(text: &str) -> Vec<(&str, &str)> {
     text.split_inclusive('\n')
         .map(|line| {
-            let content = line.strip_suffix('\n').map_or(line, |line| line.strip_suffix('\r').unwrap_or(line));
+            let content = line.strip_suffix('\n').map_or(line, |line| line.trim_suffix('\r'));
             (content, &line[content.len()..])
         })
         .collect()

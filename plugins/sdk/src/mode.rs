@@ -26,7 +26,7 @@ impl Mode {
         if text.contains('=') {
             return Self::of_letters(text);
         }
-        let digits = text.strip_prefix("0o").unwrap_or(text);
+        let digits = text.trim_prefix("0o");
         match u32::from_str_radix(digits, 8) {
             Ok(bits) if (3..=4).contains(&digits.len()) && !digits.starts_with('+') => Ok(Self(bits)),
             _ if text.contains(['+', '-']) && text.starts_with(['u', 'g', 'o', 'a', '+', '-']) => Err(format!(

@@ -130,7 +130,7 @@ fn of_busybox(schedule: &str, command: &str, env: &BTreeMap<String, String>) -> 
 /// A value without the quotes around it, which other crons take away.
 fn unquoted(value: &str) -> &str {
     let value = value.trim();
-    let inner = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
+    let inner = |quote: char| value.strip_circumfix(quote, quote);
     inner('"').or_else(|| inner('\'')).unwrap_or(value)
 }
 

@@ -52,14 +52,14 @@ pub(crate) fn way(from: Minor, to: Minor) -> Result<&'static [(Minor, u32, u32)]
 /// "v1.9.5" or "1.9.5"; one that isn't final is none.
 pub(crate) fn version(text: &str) -> Option<Version> {
     let text = text.trim();
-    let mut parts = text.strip_prefix('v').unwrap_or(text).split('.').map(str::parse);
+    let mut parts = text.trim_prefix('v').split('.').map(str::parse);
     let version = (parts.next()?.ok()?, parts.next()?.ok()?, parts.next()?.ok()?);
     parts.next().is_none().then_some(version)
 }
 
 /// "1.9", "v1.9" or "1.9.5".
 pub(crate) fn minor(text: &str) -> Option<Minor> {
-    let mut parts = text.strip_prefix('v').unwrap_or(text).split('.').map(str::parse);
+    let mut parts = text.trim_prefix('v').split('.').map(str::parse);
     Some((parts.next()?.ok()?, parts.next()?.ok()?))
 }
 

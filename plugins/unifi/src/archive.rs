@@ -57,7 +57,7 @@ fn read_members(mut rest: &[u8]) -> io::Result<Collections> {
 
         let has_data_descriptor = flags & 8 != 0;
         if has_data_descriptor {
-            rest = rest.strip_prefix(b"PK\x07\x08").unwrap_or(rest);
+            rest = rest.trim_prefix(b"PK\x07\x08");
             checksum = number(&take(&mut rest, 12)?[..4]);
         }
         if found != checksum {

@@ -121,7 +121,7 @@ fn read_sums(text: &str) -> Vec<(String, String)> {
     let line = |line: &str| {
         let (sum, path) = line.split_once([' ', '\t'])?;
         // The second character says how it was read: text or binary.
-        let path = path.strip_prefix([' ', '*']).unwrap_or(path);
+        let path = path.trim_prefix([' ', '*']);
         let sum = sum.to_ascii_lowercase();
         (sum.bytes().all(|b| b.is_ascii_hexdigit()) && !path.is_empty()).then(|| (path.to_owned(), sum))
     };

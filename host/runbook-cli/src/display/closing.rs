@@ -148,7 +148,7 @@ fn accepted(recap: &Recap) -> Vec<String> {
 fn dropped(recap: &Recap) -> Vec<String> {
     let by_reason = grouped(recap.ended_as(Ending::Dropped).map(|it| (it.reason.as_str(), &it.instance)));
     let entry = |(reason, instances): (&str, Vec<&Instance>)| {
-        let reason = shorten::message(reason.strip_prefix(DROPPED).unwrap_or(reason), NOTE_LINES);
+        let reason = shorten::message(reason.trim_prefix(DROPPED), NOTE_LINES);
         labelled("dropped", Styles::BAD, &format!("{reason}; left out: {}", names::all(instances)))
     };
     by_reason.into_iter().map(entry).collect()

@@ -151,8 +151,7 @@ impl HomeDescription {
         let mut take =
             |bytes: Vec<u8>| room.checked_sub(bytes.len()).map(|left| room = left).map(|()| BASE64.encode(bytes));
         for path in paths {
-            let (name, bytes) =
-                (path.strip_prefix(&here).unwrap_or(&path).to_owned(), ::runbook_files::read(&path).ok());
+            let (name, bytes) = (path.trim_prefix(&here).to_owned(), ::runbook_files::read(&path).ok());
             let document = files::read_text(&path).ok().and_then(|it| it.parse::<Table>().ok());
             let content = match document.filter(|it| it.contains_key("step") || it.contains_key("hosts")) {
                 Some(mut it) => match strip_secrets(&mut it, false) {

@@ -211,7 +211,7 @@ fn real_repository(typed: &str, inventory: &Inventory) -> Result<String, String>
     match short.or_else(|| Place::parse(typed)) {
         Some(Place::Folder(path)) => Ok(path),
         Some(Place::Sftp(folder)) => {
-            let path = folder.path.strip_prefix("~/").unwrap_or(&folder.path).to_owned();
+            let path = folder.path.trim_prefix("~/").to_owned();
             let Some(host) = host_named(&folder.host) else { return Ok(SftpFolder { path, ..folder }.to_string()) };
             let login = ssh_config::login(host, inventory).map_err(|error| error.message)?;
             let (user, port) = (folder.user.or(Some(login.user)), folder.port.or(Some(login.port)));

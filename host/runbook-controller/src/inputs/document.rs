@@ -151,13 +151,13 @@ fn is_name(name: &str) -> bool {
 
 /// Splits `NAME=VALUE` or `export NAME=VALUE`.
 fn assignment(line: &str) -> Option<(&str, &str)> {
-    let (name, value) = line.strip_prefix("export ").unwrap_or(line).split_once('=')?;
+    let (name, value) = line.trim_prefix("export ").split_once('=')?;
     is_name(name.trim()).then(|| (name.trim(), value))
 }
 
 /// Returns the name in an INI file's `[NAME]`.
 fn section(line: &str) -> Option<&str> {
-    line.trim_end().strip_prefix('[')?.strip_suffix(']').filter(|name| is_name(name))
+    line.trim_end().strip_circumfix('[', ']').filter(|name| is_name(name))
 }
 
 /// Reads assignments with Compose's rules for quotes and comments. `$NAME` isn't expanded.

@@ -133,9 +133,9 @@ impl Configuration {
 
     fn add_borgmatics(&self, access: &mut Access) {
         let passphrase = |(key, value): (String, &str)| match value.strip_prefix("{credential ") {
-            Some(rest) => Some(Source::File(rest.strip_prefix("file ")?.strip_suffix('}')?.to_owned())),
+            Some(rest) => Some(Source::File(rest.strip_circumfix("file ", '}')?.to_owned())),
             None => {
-                match value.strip_prefix('{').and_then(|it| it.strip_suffix('}')).map(|it| format!("constants.{it}")) {
+                match value.strip_circumfix('{', '}').map(|it| format!("constants.{it}")) {
                     Some(constant) => {
                         self.get(&constant).map(|it| variable(it).unwrap_or_else(|| self.secret(constant.clone())))
                     }
@@ -169,7 +169,7 @@ impl Configuration {
 
 /// Returns the source of a value that is nothing but `${NAME}`.
 fn variable(value: &str) -> Option<Source> {
-    let name = value.strip_prefix("${")?.strip_suffix('}')?;
+    let name = value.strip_circumfix("${", '}')?;
     name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_').then(|| Source::Variable(name.to_owned()))
 }
 

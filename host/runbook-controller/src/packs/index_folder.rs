@@ -28,7 +28,7 @@ pub async fn build_index(
     let mut files = Vec::new();
     find_packs(folder, 0, &mut files)?;
     for file in files {
-        let source = file.strip_prefix(folder).unwrap_or(&file).display().to_string();
+        let source = file.trim_prefix(folder).display().to_string();
         add(&mut index, &read_valid(&file)?.1, source)?;
     }
     for source in sources {

@@ -76,7 +76,7 @@ fn refuse_rollback(place: &Reference, pack: &Pack, allow_older: bool) -> Result<
         return Ok(());
     }
     let found = version(&pack.config.version)?;
-    let tag = place.tag.as_deref().and_then(|tag| semver::Version::parse(tag.strip_prefix('v').unwrap_or(tag)).ok());
+    let tag = place.tag.as_deref().and_then(|tag| semver::Version::parse(tag.trim_prefix('v')).ok());
     if let Some(tag) = tag {
         // A tag that is a version asks for exactly that version, even if newer ones are known.
         if tag.cmp_precedence(&found).is_eq() {

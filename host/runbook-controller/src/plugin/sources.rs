@@ -33,7 +33,7 @@ fn add(top: &Path, folder: &Path, list: &mut String) {
         }
         let content = sha256(&runbook_files::read_data(&path).unwrap_or_default());
         // Writing to a string cannot fail.
-        let _ = write!(list, "\n{content} {:?}", path.strip_prefix(top).unwrap_or(&path));
+        let _ = write!(list, "\n{content} {:?}", path.trim_prefix(top));
     }
 }
 

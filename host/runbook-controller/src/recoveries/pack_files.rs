@@ -62,7 +62,7 @@ impl<'a> PackFiles<'a> {
         let name = |path: &str| {
             let is_unique = paths.iter().filter(|other| file_name(other) == file_name(path)).count() == 1;
             let name = if is_unique { file_name(path).to_owned() } else { path.replace('/', "-") };
-            name.strip_suffix(".toml").unwrap_or(&name).to_owned()
+            name.trim_suffix(".toml").to_owned()
         };
         paths.iter().map(|path| (name(path), *path)).collect()
     }
@@ -95,7 +95,7 @@ impl<'a> PackFiles<'a> {
     /// Returns a runbook, its includes, the files and folders that they name, and the folder of the runbook's name.
     pub(super) fn needed_by(&self, runbook: &'a str) -> BTreeSet<&'a str> {
         let runbooks = self.with_includes(runbook);
-        let mut named = BTreeSet::from([runbook.strip_suffix(".toml").unwrap_or(runbook).to_owned()]);
+        let mut named = BTreeSet::from([runbook.trim_suffix(".toml").to_owned()]);
         for (path, document) in runbooks.iter().filter_map(|path| Some((path, self.document(path)?))) {
             let mut texts = Vec::new();
             possible_paths(document, &mut texts);

@@ -179,7 +179,7 @@ fn labels_in_expressions(value: &Value) -> Vec<&str> {
 }
 
 fn is_shared_inventory(path: &str) -> bool {
-    path.strip_prefix("./").unwrap_or(path) == INVENTORY_FILE
+    path.trim_prefix("./") == INVENTORY_FILE
 }
 
 fn description(document: Option<&Table>, pack: &Pack) -> String {

@@ -110,7 +110,7 @@ pub(super) fn ssh_files(loaded: &LoadedRunbook, frontend: &Frontend) -> BTreeSet
     let folder = Path::new(&loaded.home).join(".ssh");
     let is_there = |name: &str| folder.join(name).exists();
     let named = hosts().filter_map(|host| host.identity_file.as_deref()).filter(|path| !path.contains("{{"));
-    let named = named.map(|path| PathBuf::from(path.strip_prefix("~/").unwrap_or(path)));
+    let named = named.map(|path| PathBuf::from(path.trim_prefix("~/")));
     let keys: BTreeSet<PathBuf> =
         named.chain(ssh_config::key_files(Path::new(&loaded.home), &loaded.runbook.hosts, false)).collect();
 

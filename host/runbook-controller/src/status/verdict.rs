@@ -39,7 +39,7 @@ pub(super) struct Verdict {
 
 impl Verdict {
     pub(super) fn new(folder: &Path, now: u64) -> Self {
-        Self { now, folder: folder.strip_prefix(".").unwrap_or(folder).to_owned(), actions: Vec::new() }
+        Self { now, folder: folder.trim_prefix(".").to_owned(), actions: Vec::new() }
     }
 
     pub(super) fn add(&mut self, urgency: Urgency, text: impl AsRef<str>, command: Option<String>) {

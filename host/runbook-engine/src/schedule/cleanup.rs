@@ -98,7 +98,7 @@ impl Scheduler<'_> {
         includes: InstanceFilter<'_>,
     ) -> Result<UndoSummary, JournalError> {
         let spares = |instance: &Instance| {
-            let step = instance.step.strip_prefix(level.prefix()).unwrap_or(&instance.step).to_owned();
+            let step = instance.step.trim_prefix(level.prefix()).to_owned();
             undo::is_spared(level.runbook, &Instance { step, ..instance.clone() })
         };
         let scope = UndoScope { includes, spares: &spares, force: false, redo: false };

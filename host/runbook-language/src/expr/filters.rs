@@ -329,7 +329,7 @@ fn semver_filter(text: &str, requirement: Option<&str>) -> Result<Jinja, Error> 
 /// Parses a version that may have a leading `v` or lack parts, such as "v1.30", "1.30.2-rc.1" or "1.28.15+k3s1".
 fn parse_version(text: &str) -> Option<semver::Version> {
     let text = text.trim();
-    let text = text.strip_prefix('v').unwrap_or(text);
+    let text = text.trim_prefix('v');
     let tail = text.find(['-', '+']).unwrap_or(text.len());
     let (numbers, rest) = text.split_at(tail);
     let missing = 3usize.checked_sub(numbers.split('.').count())?;

@@ -19,7 +19,7 @@ pub fn join_path(file: &str, path: &str) -> String {
     if path.starts_with('/') || path.starts_with('~') {
         return path.to_owned();
     }
-    let path = path.strip_prefix("./").unwrap_or(path);
+    let path = path.trim_prefix("./");
     match file.rsplit_once('/') {
         Some((folder, _)) => format!("{folder}/{path}"),
         None => path.to_owned(),

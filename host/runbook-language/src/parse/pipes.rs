@@ -47,7 +47,7 @@ pub(super) fn check_step(r: &Reporter<'_>, with: &Node, action: &Action) {
 
 /// Extracts the name from `${input.NAME}` or `${input.NAME...}`.
 fn input_name<'p>(pattern: &'p str, end: &str) -> Option<&'p str> {
-    pattern.strip_prefix("${input.")?.strip_suffix(end)
+    pattern.strip_circumfix("${input.", end)
 }
 
 /// Warns about each pipe in a script that hides an exit code. `option` is the action's input that prevents this, if it

@@ -278,7 +278,7 @@ impl<'a> InputFiller<'a> {
 /// Parses a pattern that is exactly `${input.NAME}` or `${input.NAME...}`. Returns the name, and true for the second
 /// form.
 fn whole_reference(pattern: &str) -> Option<(&str, bool)> {
-    let name = pattern.strip_prefix("${input.")?.strip_suffix('}')?;
+    let name = pattern.strip_circumfix("${input.", '}')?;
     if name.contains('}') {
         return None;
     }

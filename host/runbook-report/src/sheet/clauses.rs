@@ -188,7 +188,7 @@ pub(super) fn split_top<'s>(source: &'s str, separator: &str) -> Vec<&'s str> {
 /// Removes the white space and the parentheses around a whole expression.
 pub(super) fn unwrapped(source: &str) -> &str {
     let source = source.trim();
-    match source.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) {
+    match source.strip_circumfix('(', ')') {
         Some(inner) if top_level(source).len() == 1 => unwrapped(inner),
         _ => source,
     }

@@ -145,7 +145,7 @@ pub(super) fn text(name: &str, value: &Value) -> String {
     };
     let prefix = format!("{name}=");
     let hidden = hide_secrets(&format!("{prefix}{}", hide_secrets(&plain)));
-    hidden.strip_prefix(&prefix).unwrap_or(&hidden).to_owned()
+    hidden.trim_prefix(&prefix).to_owned()
 }
 
 /// Formats a value for a sentence.

@@ -321,7 +321,7 @@ impl<'a> Names<'a> {
             return LateValue::new(name, format!("True if {words}"));
         }
         // A list of one value reads as that value.
-        if let Some(inner) = source.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'))
+        if let Some(inner) = source.strip_circumfix('[', ']')
             && !inner.contains([',', '[', ']'])
         {
             return self.late_value(inner.trim(), name);

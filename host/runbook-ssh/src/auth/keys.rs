@@ -150,7 +150,7 @@ fn beside(
     unusable: &mut Vec<String>,
 ) -> Vec<KeyCandidate> {
     let name = path.to_string_lossy();
-    let own = PathBuf::from(format!("{}-cert.pub", name.strip_suffix(".pub").unwrap_or(&name)));
+    let own = PathBuf::from(format!("{}-cert.pub", name.trim_suffix(".pub")));
     let mut found: Vec<KeyCandidate> = certified(&own, public, source, false, unusable).into_iter().collect();
     found.extend(login.certificates.iter().filter_map(|named| certified(named, public, source, true, unusable)));
     found

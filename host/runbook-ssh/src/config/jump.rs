@@ -24,7 +24,7 @@ pub(super) fn parse(value: &str) -> Option<Vec<JumpSpec>> {
 
 fn spec(text: &str) -> Option<JumpSpec> {
     let uri = text.strip_prefix("ssh://");
-    let text = uri.map_or(text, |uri| uri.strip_suffix('/').unwrap_or(uri));
+    let text = uri.map_or(text, |uri| uri.trim_suffix('/'));
     let (user, rest) = text.rsplit_once('@').map_or((None, text), |(u, r)| (Some(u.to_owned()), r));
     let (host, after) = match rest.strip_prefix('[') {
         Some(bracketed) => {

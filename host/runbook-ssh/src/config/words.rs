@@ -15,7 +15,7 @@ pub(super) fn keyword(line: &str) -> Option<(String, &str)> {
         None => line.split_at(line.find([' ', '\t', '=', '"']).unwrap_or(line.len())),
     };
     let rest = rest.trim_start_matches([' ', '\t']);
-    let rest = rest.strip_prefix('=').unwrap_or(rest).trim_start_matches([' ', '\t']);
+    let rest = rest.trim_prefix('=').trim_start_matches([' ', '\t']);
     Some((word.to_ascii_lowercase(), rest))
 }
 

@@ -72,7 +72,7 @@ pub(crate) fn host_query(endpoint: &Endpoint, address: &str) -> HostQuery {
 
 /// Turns "[fe80::1]" into "fe80::1".
 fn bare(address: &str) -> &str {
-    address.strip_prefix('[').and_then(|a| a.strip_suffix(']')).unwrap_or(address)
+    address.strip_circumfix('[', ']').unwrap_or(address)
 }
 
 /// True if a host name or IP address has no characters that a shell would interpret.

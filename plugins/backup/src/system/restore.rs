@@ -49,7 +49,7 @@ pub(crate) struct RestoredSystem {
 pub(crate) fn converge(wanted: Wanted) -> Result<RestoredSystem> {
     let (machine, name) = (Machine::target("host")?, &wanted.name);
     let backups = Backups::new(&machine, wanted.key(), &[]);
-    let of_containers = name.strip_prefix(SYSTEM).unwrap_or(name);
+    let of_containers = name.trim_prefix(SYSTEM);
     let [listed] = backups.site.look_at([backups.list_job().arg(of_containers)])?;
     let (all, mut target) = (backups.snapshots(&listed)?, Target::new(&machine, name, &wanted.choices, None)?);
 

@@ -90,7 +90,7 @@ pub(super) fn night(
     amend: impl FnOnce(&mut Profile),
 ) -> Result<Option<SavedSystem>> {
     let (machine, name) = (host.machine, &wanted.name);
-    let of_containers = name.strip_prefix(SYSTEM).unwrap_or(name);
+    let of_containers = name.trim_prefix(SYSTEM);
     let looks = [
         backups.list_job().arg(of_containers),
         Job::new("look_unflushed_files"),
@@ -363,7 +363,7 @@ fn list_items(host: &Site<'_>, input: &Save, ledger: &Ledger, before: &Profile, 
         }
     }
     let is_due = |name: &String, it: &Record| {
-        let file = name.strip_prefix("sqlite://").unwrap_or(name);
+        let file = name.trim_prefix("sqlite://");
         let had_it = before.layout.folders.contains(name) || before.layout.sqlite.contains(file);
         it.suspect.is_some() || had_it || before.servers.iter().any(|it| it.databases.contains(name))
     };
@@ -404,7 +404,7 @@ fn list_items(host: &Site<'_>, input: &Save, ledger: &Ledger, before: &Profile, 
 
 /// True if an item is saved in another way now, or went with its package, its unit, its user or its version.
 fn is_explained(name: &str, before: &Profile, now: &Profile) -> bool {
-    let path = name.strip_prefix("sqlite://").unwrap_or(name);
+    let path = name.trim_prefix("sqlite://");
     if now.layout.leaves_out(path) || now.layout.locked.contains(path) || now.layout.saves(name) {
         return true;
     }

@@ -127,7 +127,7 @@ pub(crate) fn volume_request(volume: &Volume) -> Value {
 
 /// Returns a JSON object without its braces.
 pub(crate) fn members(object: &Value) -> String {
-    object.to_string().strip_prefix('{').and_then(|it| it.strip_suffix('}')).unwrap_or_default().to_owned()
+    object.to_string().strip_circumfix('{', '}').unwrap_or_default().to_owned()
 }
 
 pub(crate) fn network_arguments(network: &Network, with_subnets: bool) -> Vec<String> {

@@ -24,7 +24,7 @@ impl Integrity {
 
     pub(super) fn parse(has_answered: bool, said: &str) -> Self {
         // A newer shell prints a heading, and pads its columns.
-        let said = said.strip_prefix("quick_check").unwrap_or(said).trim();
+        let said = said.trim_prefix("quick_check").trim();
         let first = said.lines().next().unwrap_or("no answer").to_owned();
         if has_answered && said == "ok" {
             Self::Whole

@@ -90,8 +90,8 @@ impl Files {
     pub(super) fn read(text: &str) -> Self {
         let mut found: BTreeMap<String, String> = BTreeMap::new();
         let (mut cloud_init, mut reloads) = (false, false);
-        let text = text.strip_suffix('\n').unwrap_or(text);
-        for part in text.split("\n@").map(|part| part.strip_prefix('@').unwrap_or(part)) {
+        let text = text.trim_suffix('\n');
+        for part in text.split("\n@").map(|part| part.trim_prefix('@')) {
             match part.split_once('\n') {
                 _ if part.trim_end() == "cloud-init" => cloud_init = true,
                 _ if part.trim_end() == "ifreload" => reloads = true,
@@ -282,7 +282,7 @@ impl Files {
 
 /// The content of a file whose lines were printed after `|`, up to its own end.
 fn unprefixed(text: &str) -> String {
-    let lines = text.split_terminator('\n').map(|line| line.strip_prefix('|').unwrap_or(line));
+    let lines = text.split_terminator('\n').map(|line| line.trim_prefix('|'));
     let content = lines.collect::<Vec<_>>().join("\n");
     if text.ends_with('\n') && !content.is_empty() { content + "\n" } else { content }
 }

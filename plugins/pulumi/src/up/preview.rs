@@ -182,7 +182,7 @@ impl Preview {
 
     fn said(&self, severity: &str) -> Vec<&str> {
         let said = self.diagnostics.iter().filter(|d| d.severity.starts_with(severity)).map(|d| d.message.trim());
-        said.map(|text| text.strip_prefix("warning: ").unwrap_or(text)).filter(|text| !text.is_empty()).collect()
+        said.map(|text| text.trim_prefix("warning: ")).filter(|text| !text.is_empty()).collect()
     }
 }
 

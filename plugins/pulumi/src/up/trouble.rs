@@ -61,7 +61,7 @@ impl Trouble {
         let has = |needle: &str| said.contains(needle);
         let line = |needle: &str| {
             let line = said.lines().find(|line| line.contains(needle)).unwrap_or_default().trim();
-            line.strip_prefix("error: ").unwrap_or(line).to_owned()
+            line.trim_prefix("error: ").to_owned()
         };
         const UNREACHABLE: &str = "configured Kubernetes cluster is unreachable";
         if has("the stack is currently locked by") || has("Another update is currently in progress") {
