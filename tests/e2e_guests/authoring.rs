@@ -54,7 +54,8 @@ fn a_new_project_is_tested_built_and_runs() {
 
 #[test]
 fn sizes_are_numbers_with_the_old_and_the_new_build_tool() {
-    for tools in ["kept/js", "../plugins/js/homeassistant"] {
+    // A project of 0.3.0 keeps its build tool when its SDK is updated.
+    for tools in ["e2e_guests/old-js-tools", "../plugins/js/homeassistant"] {
         let env = world();
         new(&env, "js");
         copy_packages(&env, tools);

@@ -18,16 +18,6 @@ pub trait Connector: Send + Sync {
     /// `unreachable` if nobody answered, `denied` if the login was refused, and `timed_out` at the deadline.
     async fn connect(&self, machine: &str, deadline: Instant) -> Result<Arc<dyn Transport>, CallError>;
 
-    /// Opens a new connection for a single stream of any size, whose reader may be slow. The default is
-    /// [`Connector::connect`].
-    ///
-    /// # Errors
-    ///
-    /// See [`Connector::connect`].
-    async fn connect_bulk(&self, machine: &str, deadline: Instant) -> Result<Arc<dyn Transport>, CallError> {
-        self.connect(machine, deadline).await
-    }
-
     /// Opens a new connection to a machine whose address may have changed. It dials `address`, or the usual addresses
     /// for `None`. If `host_key` is given, a server with another key is rejected. The default, for machines without an
     /// address, is [`Connector::connect`].

@@ -34,7 +34,7 @@ pub trait Transport: Send + Sync {
     async fn close(&self);
 }
 
-/// A process on a machine. A separate task drains its output, so that one slow reader doesn't block the connection.
+/// A process on a machine. It waits while its output isn't taken, and delays no other process.
 pub struct Process {
     /// The standard input, which is closed when this is dropped. Sending waits while the other side is slow.
     pub stdin: mpsc::Sender<Vec<u8>>,
@@ -53,7 +53,10 @@ pub enum Output {
     Exit(runbook_model::call::Exit),
 }
 
-/// The capacity of a process's output queue, in chunks of at most 32 KiB.
+/// The maximum number of bytes in one chunk of output. One SSH packet carries the same amount.
+pub const OUTPUT_CHUNK: usize = 32 << 10;
+
+/// The capacity of a process's output queue, in chunks.
 const OUTPUT_QUEUE: usize = 32;
 
 /// The capacity of a process's input queue, in chunks.

@@ -237,7 +237,6 @@ pub struct RusshTransport {
     link: Arc<SshConnection>,
     channels: Arc<Semaphore>,
     freed: Arc<Notify>,
-    bulk: bool,
 }
 
 /// The permit for one channel. Dropping it wakes the tasks that wait for the server to free a session.
@@ -253,8 +252,8 @@ impl Drop for ChannelPermit {
 }
 
 impl RusshTransport {
-    pub(crate) fn new(link: Arc<SshConnection>, bulk: bool) -> Self {
-        Self { link, channels: Arc::new(Semaphore::new(MAX_CHANNELS)), freed: Arc::new(Notify::new()), bulk }
+    pub(crate) fn new(link: Arc<SshConnection>) -> Self {
+        Self { link, channels: Arc::new(Semaphore::new(MAX_CHANNELS)), freed: Arc::new(Notify::new()) }
     }
 
     /// Returns the address that answered, as the inventory spells it.
@@ -296,7 +295,7 @@ impl Transport for RusshTransport {
         let slot = ChannelPermit { _permit: permit, freed: Arc::clone(&self.freed) };
         let (reply, started) = oneshot::channel();
         // A separate task makes sure that the channel is closed if the caller gives up while it is being opened.
-        tokio::spawn(run(Arc::clone(&self.link), command_line.to_owned(), slot, self.bulk, reply));
+        tokio::spawn(run(Arc::clone(&self.link), command_line.to_owned(), slot, reply));
         started.await.unwrap_or_else(|_| Err(lost(&self.link)))
     }
 
@@ -326,7 +325,6 @@ async fn run(
     link: Arc<SshConnection>,
     command_line: String,
     slot: ChannelPermit,
-    bulk: bool,
     reply: oneshot::Sender<Result<Process, CallError>>,
 ) {
     let mut channel = match open(&link, &slot.freed).await {
@@ -377,7 +375,7 @@ async fn run(
     let (read, write) = channel.split();
     // If the caller is gone, this drops the process, and `carry` closes the channel at once.
     let _ = reply.send(Ok(process));
-    channel::carry(read, write, ends, bulk, &link.label, slot).await;
+    channel::carry(read, write, ends, slot).await;
 }
 
 /// Opens a session channel, and retries while the server says that it has too many.

@@ -1,7 +1,7 @@
 //! Turns an [`Endpoint`] into a [`RusshTransport`]. It tries each address, passes through jump hosts, checks the host
 //! key, and logs in.
 //!
-//! Each host has its own connection to its jump host, so a slow reader on one host can't delay the other hosts that use
+//! Each host has its own connection to its jump host, so a large transfer of one host can't delay the other hosts that use
 //! the same jump host.
 
 mod endpoint;
@@ -57,7 +57,7 @@ const MAX_BANNER_CHARS: usize = 4096;
 /// Returns the failure at each address. No command has been run.
 pub async fn connect(endpoint: &Endpoint, options: &ConnectOptions) -> Result<RusshTransport, ConnectError> {
     let link = Dialer { options }.link(endpoint, 0).await?;
-    Ok(RusshTransport::new(link, options.bulk))
+    Ok(RusshTransport::new(link))
 }
 
 struct Dialer<'a> {

@@ -110,7 +110,6 @@ impl HostConnector {
         address: Option<&str>,
         host_key: Option<&str>,
         deadline: Instant,
-        options: &ConnectOptions,
     ) -> Result<Arc<dyn Transport>, CallError> {
         let host = self
             .inventory
@@ -136,7 +135,7 @@ impl HostConnector {
                 if let Some(host_key) = host_key {
                     endpoint.same_key = Some(host_key.to_owned());
                 }
-                let result = tokio::time::timeout_at(deadline.into(), connect(&endpoint, options)).await;
+                let result = tokio::time::timeout_at(deadline.into(), connect(&endpoint, &self.ssh)).await;
                 let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
                 refused.remove(machine);
                 refused.extend(matches!(&result, Ok(Err(error)) if error.is_final()).then(|| machine.to_owned()));
@@ -153,11 +152,7 @@ impl HostConnector {
 #[async_trait]
 impl Connector for HostConnector {
     async fn connect(&self, machine: &str, deadline: Instant) -> Result<Arc<dyn Transport>, CallError> {
-        self.open(machine, None, None, deadline, &self.ssh).await
-    }
-
-    async fn connect_bulk(&self, machine: &str, deadline: Instant) -> Result<Arc<dyn Transport>, CallError> {
-        self.open(machine, None, None, deadline, &ConnectOptions { bulk: true, ..self.ssh.clone() }).await
+        self.open(machine, None, None, deadline).await
     }
 
     async fn connect_again(
@@ -167,7 +162,7 @@ impl Connector for HostConnector {
         host_key: Option<&str>,
         deadline: Instant,
     ) -> Result<Arc<dyn Transport>, CallError> {
-        self.open(machine, address, host_key, deadline, &self.ssh).await
+        self.open(machine, address, host_key, deadline).await
     }
 
     fn moved(&self, machine: &str, address: &str, host_key: Option<&str>) {

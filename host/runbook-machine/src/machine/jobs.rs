@@ -18,8 +18,7 @@ use crate::shell::open::ShellOpener;
 use crate::shell::pool::{Lane, ShellSlot};
 use crate::shell::reads::PipelinedReads;
 
-/// The size in bytes above which a stream gets its own connection or shell, so that a slow reader doesn't delay other
-/// calls.
+/// The size in bytes above which a stream gets its own connection or shell, so that it doesn't delay other calls.
 const BULK_SIZE: u64 = 16 << 20;
 
 impl Machine {
@@ -143,7 +142,7 @@ impl Machine {
         if let ConnectionSource::Connector(connector) = &self.source
             && size > BULK_SIZE
         {
-            let connecting = connector.connect_bulk(&self.name, ctx.deadline);
+            let connecting = connector.connect(&self.name, ctx.deadline);
             opener.transport = self.wait(connecting, ctx, "a connection").await??;
             own = Some(opener.transport.clone());
         }

@@ -15,10 +15,7 @@ use tokio::process::{Child, ChildStdin, Command};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::transport::{Output, Process, ProcessEnds, Transport, process_queues};
-
-/// The number of bytes that are read at once. One SSH packet carries the same amount.
-const CHUNK_SIZE: usize = 32 << 10;
+use crate::transport::{OUTPUT_CHUNK, Output, Process, ProcessEnds, Transport, process_queues};
 
 /// The process groups that were started and haven't ended.
 type Groups = Arc<Mutex<BTreeSet<i32>>>;
@@ -123,7 +120,7 @@ async fn carry(mut child: Child, ends: ProcessEnds, groups: Groups, group: Optio
 async fn drain<R: AsyncRead + Unpin>(from: Option<R>, out: &mpsc::Sender<Output>, wrap: fn(Vec<u8>) -> Output) {
     let Some(mut from) = from else { return };
     loop {
-        let mut piece = Vec::with_capacity(CHUNK_SIZE);
+        let mut piece = Vec::with_capacity(OUTPUT_CHUNK);
         match from.read_buf(&mut piece).await {
             Ok(0) | Err(_) => return,
             Ok(_) if out.send(wrap(piece)).await.is_err() => return,

@@ -31,9 +31,6 @@ pub struct ConnectOptions {
     pub keyring: Arc<Keyring>,
     /// Resolves and caches the ssh_config settings of each host.
     pub resolver: Arc<ConfigResolver>,
-    /// True for a connection that carries a single stream of any size. A slow reader then slows down the sender, and
-    /// all processes on the connection. Otherwise output is buffered, so that one slow reader doesn't delay the others.
-    pub bulk: bool,
 }
 
 impl fmt::Debug for ConnectOptions {
@@ -67,7 +64,6 @@ impl ConnectOptions {
             prompts: Arc::new(NoPrompts),
             keyring: Arc::new(Keyring::default()),
             resolver: Arc::new(ConfigResolver::of(Some("ssh"))),
-            bulk: false,
             local,
         }
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use runbook_machine::transport::local::LocalTransport;
-use runbook_machine::transport::{Output, Process, Transport};
+use runbook_machine::transport::{OUTPUT_CHUNK, Output, Process, Transport};
 use runbook_model::call::{CallError, Exit};
 use runbook_ssh::auth::Prompts;
 use runbook_ssh::client::RusshTransport;
@@ -173,50 +173,34 @@ async fn ssh_bulk_while_the_session_keys_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ssh_bulk_on_a_connection_of_its_own() {
-    let lab = Lab::new();
-    let server = lab.server();
-    let mut options = lab.options();
-    options.bulk = true;
-    let transport = up(&lab.endpoint(&server), &options).await;
-    bulk(&transport).await;
-
-    // The sender waits for the reader, so all output arrives, however late it is read.
-    let mut process = transport.start("head -c 100000000 /dev/zero; echo >&2 done").await.unwrap();
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    let mut size = 0;
-    while let Some(output) = timeout(LONG, process.output.recv()).await.unwrap() {
-        if let Output::Stdout(data) = output {
-            size += data.len();
-        }
-    }
-    assert_eq!(size, 100_000_000);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn local_bulk() {
     bulk(&LocalTransport::default()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn output_that_nobody_takes_holds_nobody_up() {
-    let (_lab, _server, transport) = simple().await;
-    // 40 MB is far more than the window and russh's queue hold, and less than the buffer.
-    let slow = transport.start("head -c 40000000 /dev/zero; echo >&2 done").await.unwrap();
-    let endless = transport.start("cat /dev/zero").await.unwrap();
+    let (lab, _server, transport) = simple().await;
+    let written = lab.path("written");
+    let line = format!("head -c 100000000 /dev/zero; touch {}", written.display());
+    let mut slow = transport.start(&line).await.unwrap();
+    let _endless = transport.start("cat /dev/zero").await.unwrap();
     for _ in 0..10 {
-        assert_eq!(exec(&transport, "echo here").await.text(), "here");
+        assert_eq!(exec(&transport, "sleep 0.2; echo here").await.text(), "here");
     }
-    let ended = finish(slow).await;
-    assert_eq!((ended.stdout.len(), ended.exit), (40_000_000, Some(Exit::Code(0))));
-    // The endless process fills its buffer, is cut off, and ends without an exit status. The others continue.
-    let fills_and_stalls = Instant::now() + Duration::from_secs(20);
-    while Instant::now() < fills_and_stalls {
-        assert_eq!(exec(&transport, "sleep 0.2; echo still here").await.text(), "still here");
+    bulk(&transport).await;
+    assert!(!written.exists(), "the sender waits for the reader");
+
+    let (mut size, mut exit) = (0, None);
+    while let Some(output) = timeout(LONG, slow.output.recv()).await.unwrap() {
+        match output {
+            Output::Stdout(data) | Output::Stderr(data) => {
+                assert!(data.len() <= OUTPUT_CHUNK, "a chunk of {} bytes", data.len());
+                size += data.len();
+            }
+            Output::Exit(status) => exit = Some(status),
+        }
     }
-    let ended = finish(endless).await;
-    assert_eq!(ended.exit, None);
-    assert!(ended.stdout.len() < 2 << 20, "what was parked is given up: {}", ended.stdout.len());
+    assert_eq!((size, exit), (100_000_000, Some(Exit::Code(0))));
 }
 
 #[tokio::test(flavor = "multi_thread")]

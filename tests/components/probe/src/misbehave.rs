@@ -10,6 +10,8 @@ use crate::runbook::files::trees::{self, Attributes, Content};
 use crate::runbook::plugin::run;
 use crate::runbook::ssh::machines;
 
+// A test looks for its name in a backtrace.
+#[inline(never)]
 pub fn run(how: &str) -> Result<String, CallError> {
     match how {
         // Uses more than it is given.
