@@ -1,8 +1,8 @@
 //! Turns an [`Endpoint`] into a [`RusshTransport`]. It tries each address, passes through jump hosts, checks the host
 //! key, and logs in.
 //!
-//! Each host has its own connection to its jump host, so a large transfer of one host can't delay the other hosts that use
-//! the same jump host.
+//! Each host has its own connection to its jump host, so a large transfer of one host can't delay the other hosts that
+//! use the same jump host.
 
 mod endpoint;
 mod error;
