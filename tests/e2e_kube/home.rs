@@ -32,7 +32,8 @@ cd /var/snap/microk8s/current; mkdir -p certs var/kubernetes/backend /run/dqlite
 for key in certs/ca.key certs/serviceaccount.key var/kubernetes/backend/cluster.key; do echo key > $key; done
 ln -s $PWD/var/kubernetes/backend /run/dqlite/127.0.0.1:19001
 setsid dqlite-demo --dir /run/dqlite --db 127.0.0.1:19001 --api 127.0.0.1:19002 < /dev/null > /var/log/dqlite 2>&1 &
-ask() { timeout 60 dqlite -s 127.0.0.1:19001 demo "$1"; }
+# Just after the start, the database may be locked.
+ask() { for _ in 1 2 3 4 5; do timeout 60 dqlite -s 127.0.0.1:19001 demo "$1" && return; sleep 1; done; return 1; }
 ask 'CREATE TABLE kine (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT, deleted INTEGER DEFAULT 0, value BLOB)'
 for n in $(seq 1100); do echo "INSERT INTO kine (name) VALUES ('/registry/configmaps/a/$n')"; done | dqlite -s 127.0.0.1:19001 demo > /dev/null
 ask "INSERT INTO kine (name, value) VALUES ('/registry/namespaces/kube-system', '$(cat /proc/sys/kernel/random/uuid)')"
