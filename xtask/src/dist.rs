@@ -56,8 +56,8 @@ const MACHINES: [Machine; 2] = [
         debian: "arm64",
         compiler: "aarch64-linux-gnu-gcc",
         linker: Some("aarch64-linux-gnu-gcc"),
-        // Its headers are glibc's, whose checked functions musl does not have.
-        flags: "-U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=0 -mno-outline-atomics",
+        // Its headers are glibc's, whose checked functions and `backtrace` musl does not have.
+        flags: "-U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=0 -DMI_HAS_EXECINFOH=0 -mno-outline-atomics",
         emulator: &["qemu-aarch64-static"],
     },
 ];
