@@ -21,6 +21,8 @@ const MAX_TARGET_OVERHANG: f64 = 0.35;
 const MIN_MARK_GAP: f64 = 20.0;
 /// The minimum distance after the mark at the left edge, in percent. Its label is left-aligned and needs more room.
 const MIN_FIRST_MARK_GAP: f64 = 27.0;
+/// The width of one character of a mark's label on a phone, in percent.
+const MARK_CHARACTER_WIDTH: f64 = 2.6;
 /// The minimum width of a bar, in percent. A thinner one would be invisible.
 const MIN_BAR_WIDTH: f64 = 0.5;
 /// The minimum width of a pause that has room for its label, in percent.
@@ -255,6 +257,9 @@ fn marks(scale: &Scale, began_at: u64, clock: &Clock<'_>) -> Vec<Mark> {
             } else {
                 format!("+{}", phrase::span(offset))
             };
+            if x + offset.len() as f64 * MARK_CHARACTER_WIDTH / 2.0 > 100.0 {
+                continue;
+            }
 
             let clock = if time == last_time { String::new() } else { time.clone() };
             last_time = time;
@@ -404,6 +409,16 @@ mod tests {
         let pause = &timeline.pauses[0];
         assert!(pause.width < 12.0 && pause.label == "10h 00m", "{pause:?}");
         assert!(timeline.target.is_some_and(|target| (20.0..30.0).contains(&target.x)));
+    }
+
+    #[test]
+    fn a_label_that_would_cross_the_right_edge_is_left_out() {
+        let last_label = |ms| {
+            let timeline = timeline(&report(&[(ms, 0)], None), &Clock::new(&TimeZone::UTC, 0));
+            timeline.marks.last().map(|mark| mark.offset.clone())
+        };
+        assert_eq!(last_label(871).as_deref(), Some("+600 ms"));
+        assert_eq!(last_label(900).as_deref(), Some("+800 ms"));
     }
 
     #[test]
