@@ -32,6 +32,11 @@ jobs:
           install "$program" runbook
           pwd >> "$GITHUB_PATH"
 
+      - uses: actions/setup-node@v6
+        if: ${{ hashFiles('package.json') != '' }}
+        with:
+          node-version: 26
+
       - name: Install the build tools
         run: {{tools}}
 
