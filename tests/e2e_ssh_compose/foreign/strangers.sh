@@ -103,7 +103,8 @@ host_name() { if [ "$layout" = container ]; then od -An -tx1 -N 6 /dev/urandom |
 store() {
   local archive=$backup/$1_$stamp.tar.gz
   case $tool in
-    restic) restic -q backup --host "$(host_name)" --time "$when" --tag "$1" "${@:2}" ;;
+    # restic refuses an empty `.`, so that job has no snapshot of the night.
+    restic) restic -q backup --host "$(host_name)" --time "$when" --tag "$1" "${@:2}" || { [ "$2" = . ] && [ -z "$(ls -A)" ]; } ;;
     borg)
       [ "$layout" != jobs ] || set -- old "${@:2}"
       borg create --timestamp "${when/ /T}" "::$1-${when/ /T}.$(date +%6N)" "${@:2}" || [ $? = 1 ] ;;
