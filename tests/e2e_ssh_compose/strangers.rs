@@ -90,7 +90,7 @@ fn recover(house: &House, new: &DockerHost<'_>, choices: &Choices) -> Result<usi
     let report = format!("{markers}\n{recovery}\n{text}");
     assert!(!text.contains("hush") && markers.lines().count() >= 5, "{report}");
     for (name, night) in markers.lines().map(|it| it.split_once(' ').unwrap_or((it, ""))).filter(|it| it.1 != "3") {
-        // restic saves no empty folder from within, so the job's last snapshot is of the night before.
+        // restic refuses to back up an empty `.`, so the job's last snapshot is from the night before.
         let has_ended = choices["tool"] == "restic" && choices["layout"] == "inside";
         let (is_hit, sign) = match choices["last_night"] {
             "dead-disk" if has_ended => (name == "photos", "photos: it ended"),
