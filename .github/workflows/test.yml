@@ -38,3 +38,4 @@ jobs:
       - run: rustup toolchain install
       - run: cargo install --locked cargo-deny
       - run: cargo deny --workspace check
+      - run: cargo deny --manifest-path plugins/Cargo.toml --workspace check

@@ -3,6 +3,7 @@
 
 #![expect(clippy::panic, reason = "a broken promise is a finding")]
 
+mod documents;
 mod kube;
 mod machine;
 mod model;
@@ -15,9 +16,10 @@ mod trust;
 pub type Target = fn(&[u8]);
 
 /// All targets, by name. Their corpora lie under these names, and `libfuzzer/` has a program for each.
-pub const TARGETS: [(&str, Target); 20] = [
+pub const TARGETS: [(&str, Target); 22] = [
     ("allowed_signers", trust::allowed_signers),
     ("component", packs::component),
+    ("document", documents::document),
     ("expression", model::expression),
     ("file_answers", machine::file_answers),
     ("helper_shell", machine::helper_shell),
@@ -36,6 +38,7 @@ pub const TARGETS: [(&str, Target); 20] = [
     ("schema", packs::schema),
     ("signature", trust::signature),
     ("ssh_config", ssh::ssh_config),
+    ("yaml", documents::yaml),
 ];
 
 /// The target of this name.

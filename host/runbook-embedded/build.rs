@@ -115,17 +115,16 @@ fn embed_projects(root: &Path, out: &Path) -> Result<(), String> {
     embed(out, "template-rust", &files)?;
 
     let mut vendor = Vec::new();
-    for folder in
-        ["plugins/sdk", "plugins/sdk-macros", "plugins/manifest", "plugins/filters", "plugins/backup-core", "wit"]
-    {
-        vendor.extend(files_below(root, &root.join(folder))?);
+    let crates = ["sdk", "sdk-macros", "manifest", "filters", "yaml", "backup-core"];
+    for folder in crates.map(|name| root.join("plugins").join(name)).into_iter().chain([root.join("wit")]) {
+        vendor.extend(files_below(root, &folder)?);
     }
     // The copy of the plugins' workspace has only the SDK's crates as members.
     let workspace = out.join("workspace.toml");
     let text = fs::read_to_string(root.join("plugins/Cargo.toml")).map_err(|e| format!("plugins/Cargo.toml: {e}"))?;
     let members =
         text.lines().find(|line| line.starts_with("members = ")).ok_or("plugins/Cargo.toml has no members")?;
-    let text = text.replace(members, r#"members = ["sdk", "sdk-macros", "manifest", "filters", "backup-core"]"#);
+    let text = text.replace(members, &format!("members = {crates:?}"));
     fs::write(&workspace, text).map_err(|error| format!("{} cannot be written: {error}", workspace.display()))?;
     vendor.push(("plugins/Cargo.toml".to_owned(), workspace));
     embed(out, "vendor-rust", &vendor)?;

@@ -77,7 +77,7 @@ fn a_cronjob_looks_after_its_own_cluster() {
 
     let objects: Vec<Value> = written
         .split("---\n")
-        .map(|text| serde_yaml_ng::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}")))
+        .map(|text| yaml_serde::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}")))
         .collect();
     let mut pod = objects[3]["spec"]["jobTemplate"]["spec"]["template"]["spec"].clone();
     assert_eq!(pod["containers"][0]["args"], json!(["drift", "/runbook/home.toml"]));
@@ -103,7 +103,7 @@ fn a_cronjob_looks_after_its_own_cluster() {
     let (said, succeeded) = job(&cluster, "second", &pod, &drift);
     assert!(succeeded, "it is known, though its files have another folder: {said}");
     let kubeconfig = std::fs::read_to_string(cluster.kubeconfig()).expect("the lab has one");
-    let mut kubeconfig: Value = serde_yaml_ng::from_str(&kubeconfig).expect("it is YAML");
+    let mut kubeconfig: Value = yaml_serde::from_str(&kubeconfig).expect("it is YAML");
     (kubeconfig["contexts"][0]["name"], kubeconfig["current-context"]) = ("lab".into(), "lab".into());
     std::fs::create_dir_all(env.home().join(".kube")).expect("a home of our own");
     std::fs::write(env.home().join(".kube/lab"), kubeconfig.to_string()).expect("a home of our own");

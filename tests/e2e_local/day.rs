@@ -267,7 +267,7 @@ fn a_cronjob_has_all_files_of_the_runbook() {
     let objects: Vec<serde_json::Value> = out
         .stdout
         .split("---\n")
-        .map(|text| serde_yaml_ng::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}")))
+        .map(|text| yaml_serde::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}")))
         .collect();
     let kinds: Vec<&str> = objects.iter().filter_map(|object| object["kind"].as_str()).collect();
     assert_eq!(kinds, ["ServiceAccount", "ConfigMap", "PersistentVolumeClaim", "CronJob"]);
@@ -315,7 +315,7 @@ fn a_pod_finds_its_cluster_and_its_keys_where_the_runbook_looks() {
     };
     let pod_of = |stdout: &str| {
         let objects: Vec<serde_json::Value> =
-            stdout.split("---\n").map(|text| serde_yaml_ng::from_str(text).expect("it is YAML")).collect();
+            stdout.split("---\n").map(|text| yaml_serde::from_str(text).expect("it is YAML")).collect();
         let kubeconfig = objects[1]["data"]["kubeconfig"].as_str().expect("there is one").to_owned();
         assert!(kubeconfig.contains("name: lab\n"), "{kubeconfig}");
         objects[3]["spec"]["jobTemplate"]["spec"]["template"]["spec"].clone()

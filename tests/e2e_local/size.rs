@@ -1,4 +1,4 @@
-//! Limits of templates, and a small address space.
+//! Limits of templates and YAML, and a small address space.
 
 use runbook_tests::{Outcome, TestEnv, component};
 
@@ -19,6 +19,26 @@ fn endless_loops_fail_their_step_in_runbooks_and_in_template_files() {
         env.run(&["exec", "x.toml"]).code(1).stderr_has("the loops of this template run too long");
         assert!(!path.exists());
     }
+}
+
+#[test]
+fn yaml_whose_aliases_would_fill_the_memory_is_refused_in_inputs_and_in_answers_of_hosts() {
+    let env = TestEnv::new();
+    let file = env.work().join("large.yaml").display().to_string();
+    // 50 kB, and 200 MB once its aliases are expanded.
+    env.write("large.yaml", format!("a: &a {}\nb: [{}]\n", "x".repeat(20_000), "*a,".repeat(10_000)));
+    let reason = "aliases repeat more than 1 million values or 16 MiB (line 2)";
+    let cat = format!(
+        "[[step]]\nid = \"cat\"\nuses = \"core/command\"\non = \"here\"\nwith = {{ argv = [\"cat\", \"{file}\"], changed_when = \"never\" }}\n"
+    );
+
+    let input = "[inputs.a]\nfrom = { file = \"large.yaml\", key = \"a\" }\n";
+    env.write("x.toml", local(&format!("{input}{cat}")));
+    env.run(&["exec", "x.toml"]).code(3).stderr_has(reason);
+
+    let read = "[[step]]\nid = \"read\"\nlet.data = \"{{ steps.cat.outputs.stdout | from_yaml | length }}\"\n";
+    env.write("x.toml", local(&format!("{cat}{read}")));
+    env.run(&["exec", "x.toml"]).code(1).stderr_has(reason);
 }
 
 #[test]

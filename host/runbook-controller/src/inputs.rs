@@ -1,6 +1,5 @@
 //! Reads the values of inputs from their `from` sources: the environment, files, programs and prompts.
 
-pub(crate) mod document;
 pub(crate) mod sops;
 
 use std::collections::BTreeMap;
@@ -9,11 +8,11 @@ use std::process::{Command, Stdio};
 use runbook_language::expr::{self, Scope};
 use runbook_language::plan::{InputDef, InputFrom, InputType, Runbook};
 use runbook_language::{prepare, resolve};
+use runbook_model::document::{Document, DocumentError};
 use runbook_model::text;
 use serde_json::Value;
 
 use crate::frontend::Frontend;
-use document::{Document, DocumentError};
 use sops::SopsError;
 
 /// The values that a run gets without reading a `from` source.

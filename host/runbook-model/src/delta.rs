@@ -47,7 +47,7 @@ pub fn without_prior(change: &Change) -> Diff {
     let text = match &change.op {
         WriteOp::Files(FilesWrite { path, want: FileWant::File { content, .. } }) => text_diff(path, None, content),
         WriteOp::Kube(KubeWrite::Apply { manifest: whole, .. } | KubeWrite::Patch { patch: whole, .. }) => {
-            serde_yaml_ng::to_string(&for_display(whole, None, "after"))
+            runbook_yaml::to_string(&for_display(whole, None, "after"))
                 .ok()
                 .and_then(|yaml| unified_diff("object", "", &yaml))
         }
@@ -297,7 +297,7 @@ fn object_delta(given_summary: &str, op: &KubeWrite, live: Option<&Value>, would
     };
     let yaml = |value: &Option<Value>, other: &Option<Value>, word: &str| {
         let shown = value.as_ref().map(|value| for_display(value, other.as_ref(), word));
-        shown.and_then(|value| serde_yaml_ng::to_string(&value).ok()).unwrap_or_default()
+        shown.and_then(|value| runbook_yaml::to_string(&value).ok()).unwrap_or_default()
     };
     let text = match op {
         KubeWrite::Delete { .. } | KubeWrite::Evict { .. } => None,

@@ -9,6 +9,7 @@ pub mod condition;
 pub mod consent;
 pub mod contents;
 pub mod delta;
+pub mod document;
 pub mod event;
 pub mod evidence;
 pub mod exit_code;

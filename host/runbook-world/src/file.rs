@@ -24,7 +24,7 @@ pub enum FileError {
     Toml(#[from] toml::de::Error),
     /// The objects of a cluster aren't YAML.
     #[error("the objects of cluster {0}: {1}")]
-    Yaml(String, serde_yaml_ng::Error),
+    Yaml(String, runbook_yaml::Error),
     /// An object has no name or no kind.
     #[error("an object of cluster {0}: {1}")]
     Object(String, String),
@@ -234,8 +234,8 @@ impl ClusterFile {
             let (kind, group) = kind.split_once('.').unwrap_or((kind, ""));
             cluster.serve(group, kind);
         }
-        for document in serde_yaml_ng::Deserializer::from_str(&self.objects) {
-            let object = Value::deserialize(document).map_err(|error| FileError::Yaml(name.to_owned(), error))?;
+        let objects = runbook_yaml::documents::<Value>(&self.objects);
+        for object in objects.map_err(|error| FileError::Yaml(name.to_owned(), error))? {
             if !object.is_null() {
                 cluster.admit(object).map_err(|error| FileError::Object(name.to_owned(), error))?;
             }

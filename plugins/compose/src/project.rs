@@ -268,7 +268,7 @@ pub(crate) struct NamedVolume {
 impl Config {
     pub(crate) fn read(ended: Ended) -> Result<Self> {
         let lines = ended.ok()?;
-        let config: Self = serde_yaml_ng::from_str(&lines.join("\n"))
+        let config: Self = runbook_yaml::from_str(&lines.join("\n"))
             .map_err(|error| Error::failed(format!("Compose's answer can't be read: {error}")))?;
         let (encrypted_files, encrypted_services) = (marked(&lines, "#sops-file "), marked(&lines, "#sops-service "));
         Ok(Self { unset: unset_variables(&lines), encrypted_files, encrypted_services, ..config })

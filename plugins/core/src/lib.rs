@@ -2,6 +2,8 @@
 //!
 //! What each action takes, its type says; what it may touch stands in `plugin.toml`.
 
+#![cfg_attr(fuzzing, no_main)]
+
 mod apt;
 mod assert;
 mod command;
@@ -16,6 +18,8 @@ mod edit;
 mod fence;
 mod files;
 mod find;
+#[cfg(any(test, fuzzing))]
+mod fuzz;
 mod git;
 mod halt;
 mod http;
@@ -46,6 +50,7 @@ mod tree;
 mod unpack;
 mod wait;
 
+#[cfg(not(fuzzing))]
 runbook_sdk::plugin! {
     manifest: "plugin.toml",
     actions: {

@@ -1,15 +1,14 @@
 //! Parses Kubernetes manifests as kubectl does, with the YAML 1.1 of its Go library: `0755` is 493, `yes` is true, and
 //! `<<` merges.
 //!
-//! This is the only module that uses `libyaml-safer` instead of `serde_yaml_ng`. The latter reads YAML 1.2, and returns
-//! the same string for `yes` and `"yes"`, so its values can't be corrected afterwards. Only the parser's events say
-//! whether a scalar was quoted, and `serde_yaml_ng` doesn't expose them.
+//! It reads the parser's events, because only they say whether a scalar was quoted. `runbook_yaml::from_str` reads YAML
+//! 1.2, and returns the same string for `yes` and `"yes"`.
 
 use std::collections::{HashMap, HashSet};
 
-use libyaml_safer::{Event, EventData, Parser, ScalarStyle};
 use runbook_sdk::placeholder::Placeholders;
 use runbook_sdk::prelude::*;
+use runbook_yaml::{Event, EventKind, Events};
 use serde_json::{Map, Number};
 
 /// Tables and lists in one another. Objects of Kubernetes have some ten.
@@ -23,12 +22,13 @@ const TAG: &str = "tag:yaml.org,2002:";
 pub(crate) fn documents(name: &str, text: &Text) -> Result<Vec<Value>> {
     let mut placeholders = Placeholders::default();
     let text = placeholders.put(text)?;
+    let text = text.trim_prefix('\u{feff}');
     // JSON has escapes that YAML 1.1 has not.
     let json =
-        text.trim_start().starts_with('{').then(|| serde_json::Deserializer::from_str(&text).into_iter().collect());
+        text.trim_start().starts_with('{').then(|| serde_json::Deserializer::from_str(text).into_iter().collect());
     let documents = match json {
         Some(Ok(documents)) => documents,
-        Some(Err(_)) | None => yaml(name, &text)?,
+        Some(Err(_)) | None => yaml(name, text)?,
     };
     let mut objects = Vec::new();
     for mut document in documents {
@@ -62,35 +62,29 @@ pub(crate) fn flatten(value: Value) -> Vec<Value> {
 }
 
 fn yaml(name: &str, text: &str) -> Result<Vec<Value>> {
-    let mut input = text.as_bytes();
-    let mut parser = Parser::new();
-    parser.set_input_string(&mut input);
-    let mut reader = Reader { parser, anchors: HashMap::new(), open: HashSet::new(), count: 0 };
+    // kubectl adds a missing last line break, so a final `|` block always has one.
+    let text = format!("{}\n", text.trim_suffix('\n'));
+    let mut reader = Reader { events: Events::new(&text), anchors: HashMap::new(), open: HashSet::new(), count: 0 };
     let mut documents = Vec::new();
-    loop {
-        let place = |error: Error| error.context(format!("{name}, document {}", documents.len() + 1));
-        match reader.next().map_err(place)?.data {
-            EventData::DocumentStart { .. } => {
-                reader.anchors.clear();
-                documents.push(reader.value(0).map_err(place)?);
-            }
-            EventData::StreamEnd => return Ok(documents),
-            _ => {}
-        }
+    while let Some(start) = reader.events.next() {
+        reader.anchors.clear();
+        let value = start.map_err(|error| Error::invalid(error.to_string())).and_then(|_| reader.value(0));
+        documents.push(value.map_err(|error| error.context(format!("{name}, document {}", documents.len() + 1)))?);
     }
+    Ok(documents)
 }
 
-struct Reader<'r, 'b> {
-    parser: Parser<&'b mut &'r [u8]>,
+struct Reader<'text> {
+    events: Events<'text>,
     anchors: HashMap<String, Value>,
     /// Anchors of values that have not ended.
     open: HashSet<String>,
     count: usize,
 }
 
-impl Reader<'_, '_> {
+impl Reader<'_> {
     fn next(&mut self) -> Result<Event> {
-        self.parser.parse().map_err(|error| Error::invalid(error.to_string()))
+        self.events.next().context("the text ends too early")?.map_err(|error| Error::invalid(error.to_string()))
     }
 
     /// The next value; it must be there.
@@ -100,13 +94,14 @@ impl Reader<'_, '_> {
     }
 
     fn value_of(&mut self, event: Event, depth: usize) -> Result<Value> {
-        let line = event.start_mark.line + 1;
+        let line = event.line;
         if depth >= DEEPEST {
             invalid!("line {line}: tables and lists in one another, deeper than {DEEPEST}");
         }
         self.counts(1, line)?;
-        let (anchor, value) = match event.data {
-            EventData::Alias { anchor } => {
+        let Event { kind, anchor, tag, .. } = event;
+        let value = match kind {
+            EventKind::Alias(anchor) => {
                 if self.open.contains(&anchor) {
                     invalid!("line {line}: the value of &{anchor} holds itself");
                 }
@@ -117,26 +112,24 @@ impl Reader<'_, '_> {
                 self.counts(size(&value), line)?;
                 return Ok(value);
             }
-            EventData::Scalar { anchor, tag, value, style, .. } => {
-                let value = scalar(tag.as_deref(), value, style == ScalarStyle::Plain)
-                    .map_err(|why| Error::invalid(format!("line {line}: {why}")))?;
-                (anchor, value)
+            EventKind::Scalar { text, is_plain } => {
+                scalar(tag.as_deref(), text, is_plain).map_err(|why| Error::invalid(format!("line {line}: {why}")))?
             }
-            EventData::SequenceStart { anchor, .. } => {
+            EventKind::List => {
                 self.open.extend(anchor.clone());
                 let mut items = Vec::new();
                 loop {
                     let event = self.next()?;
-                    if event.data == EventData::SequenceEnd {
+                    if event.kind == EventKind::End {
                         break;
                     }
                     items.push(self.value_of(event, depth + 1)?);
                 }
-                (anchor, Value::Array(items))
+                Value::Array(items)
             }
-            EventData::MappingStart { anchor, .. } => {
+            EventKind::Table => {
                 self.open.extend(anchor.clone());
-                (anchor, Value::Object(self.table(depth)?))
+                Value::Object(self.table(depth)?)
             }
             other => invalid!("line {line}: {other:?} is no value"),
         };
@@ -160,12 +153,12 @@ impl Reader<'_, '_> {
         let mut own = HashSet::new();
         loop {
             let event = self.next()?;
-            let line = event.start_mark.line + 1;
-            if event.data == EventData::MappingEnd {
+            let line = event.line;
+            if event.kind == EventKind::End {
                 return Ok(table);
             }
-            if matches!(&event.data, EventData::Scalar { value, plain_implicit: true, style: ScalarStyle::Plain, .. } if value == "<<")
-            {
+            let is_untagged = event.tag.as_deref().is_none_or(|tag| tag == "!");
+            if is_untagged && matches!(&event.kind, EventKind::Scalar { text, is_plain: true } if text == "<<") {
                 let merged = self.value(depth + 1)?;
                 merge(&mut table, merged).map_err(|why| Error::invalid(format!("line {line}: {why}")))?;
                 continue;
@@ -482,6 +475,11 @@ mod tests {
             "x: {on: 1, 5: 2, 1.5: 3, 0755: 6, 1e3: 5, 2001-12-14: 5, 1e30: 6, 0.00001: 7}\n".to_owned(),
             "x: [!!int '0755', !!float 3, !!bool 'yes', !!null '', !foo bar, ! 12, {? a : 1}, 18446744073709551615]\n"
                 .to_owned(),
+            "x: |\n  no last line break".to_owned(),
+            "x: |+\r\n  from Windows\r\n  without one".to_owned(),
+            "x: >-\n  folded\n  without one".to_owned(),
+            "x: \"cut off\\".to_owned(),
+            "x: [&p 1, &p 2, &q 3, *p]\n".to_owned(),
             "x: .nan\n".to_owned(),
             "x: !!int abc\n".to_owned(),
             "x: {[1]: 2}\n".to_owned(),

@@ -25,12 +25,12 @@ pub(crate) fn from_json<V: Values>(value: &Value) -> Result<Value, Error> {
 
 /// Writes a value as YAML. Ansible's options such as `indent` are ignored, since they don't change the meaning.
 pub(crate) fn to_yaml<V: Values>(value: &Value, _options: Kwargs) -> Result<String, Error> {
-    let text = serde_yaml_ng::to_string(&V::to_data(value)?).map_err(|error| failure(error.to_string()))?;
+    let text = runbook_yaml::to_string(&V::to_data(value)?).map_err(|error| failure(error.to_string()))?;
     refuse_secret::<V>(&text, "to_yaml")?;
     Ok(text)
 }
 
 pub(crate) fn from_yaml<V: Values>(value: &Value) -> Result<Value, Error> {
-    let data = serde_yaml_ng::from_str(text::<V>(value, "from_yaml")?);
+    let data = runbook_yaml::from_str(text::<V>(value, "from_yaml")?);
     V::from_data(&data.map_err(|error| failure(format!("this is not YAML: {error}")))?)
 }

@@ -191,10 +191,10 @@ pub(crate) struct Configured {
 impl Configured {
     /// Reads the databases of a configuration, also from the section `hooks` of versions before 1.8.
     pub(crate) fn read(text: &str) -> Vec<Self> {
-        let document: serde_yaml_ng::Value = serde_yaml_ng::from_str(text).unwrap_or_default();
+        let document: runbook_yaml::Value = runbook_yaml::from_str(text).unwrap_or_default();
         let sections = [&document, &document["hooks"]].into_iter().filter_map(|section| section.as_mapping()).flatten();
         let hooks = sections.filter(|(key, _)| key.as_str().is_some_and(|key| key.ends_with("_databases")));
-        let read = |database: &serde_yaml_ng::Value| {
+        let read = |database: &runbook_yaml::Value| {
             let text = |key: &str| database[key].as_str().unwrap_or_default().to_owned();
             let keys =
                 ["label", "container", "hostname", "pg_dump_command", "mariadb_dump_command", "mysql_dump_command"];

@@ -192,7 +192,7 @@ impl Stack<'_> {
         }
         let text = self.host.files().read_text_if_found(config)?.unwrap_or_default();
         let settings: Value =
-            serde_yaml_ng::from_str(&text).map_err(|error| Error::failed(format!("{config}: {error}")))?;
+            runbook_yaml::from_str(&text).map_err(|error| Error::failed(format!("{config}: {error}")))?;
         all.push(self.provider("default", None, &settings["config"], "kubernetes:")?);
         Ok(all)
     }

@@ -49,7 +49,7 @@ pub(crate) fn last(stack: &str) -> &str {
 
 /// Where a project has the configuration of its stacks, if not beside its own file. `config: DIR` is the old way to say it.
 fn config_dir(project: &str) -> Result<Option<String>, String> {
-    let project: Value = serde_yaml_ng::from_str(project).map_err(|error| error.to_string())?;
+    let project: Value = runbook_yaml::from_str(project).map_err(|error| error.to_string())?;
     let directory = project["stackConfigDir"].as_str().or(project["config"].as_str());
     Ok(directory.map(str::to_owned).filter(|directory| !matches!(directory.as_str(), "" | "." | "./")))
 }

@@ -252,7 +252,7 @@ fn project_name(tree: &Tree, project: &str) -> Result<String> {
         let path = format!("{project}/Pulumi.{ending}");
         if let Some(text) = tree.read_text_if_found(&path)? {
             let settings: Value =
-                serde_yaml_ng::from_str(&text).map_err(|error| Error::failed(format!("{path}: {error}")))?;
+                runbook_yaml::from_str(&text).map_err(|error| Error::failed(format!("{path}: {error}")))?;
             return settings["name"].as_str().map(str::to_owned).context(format!("{path} has no `name`"));
         }
     }

@@ -6,7 +6,7 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use serde_yaml_ng::Value as Yaml;
+use runbook_yaml::Value as Yaml;
 
 use crate::error::ControllerError;
 
@@ -113,7 +113,7 @@ fn cannot_decrypt(file: &Path, why: &str) -> ControllerError {
 
 /// Returns the top-level keys of a file of variables.
 fn names_in_vars(text: &str) -> Option<BTreeSet<String>> {
-    let mut yaml: Yaml = serde_yaml_ng::from_str(text).ok()?;
+    let mut yaml: Yaml = runbook_yaml::from_str(text).ok()?;
     yaml.apply_merge().ok()?;
     if yaml.is_null() {
         return Some(BTreeSet::new());

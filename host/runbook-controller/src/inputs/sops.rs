@@ -6,11 +6,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use runbook_language::plan::{InputDef, InputFrom};
+use runbook_model::document::Document;
 use runbook_model::redact::{MIN_CREATED_SECRET_CHARS, MIN_SECRET_CHARS};
 use runbook_model::text;
 use serde_json::{Map, Value};
-
-use super::document::Document;
 
 /// The start of each value that sops has encrypted.
 pub(super) const CIPHERTEXT: &str = "ENC[AES256_GCM,";

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use runbook_model::document::Document;
 use toml::Value;
 
 use super::access::{Access, Source, has_password};
 use super::render::literal;
 use crate::error::ControllerError;
 use crate::files;
-use crate::inputs::document::Document;
 use crate::setup::table;
 
 /// The lists of repositories: Backrest's, borgmatic's, and borgmatic's before version 1.8.

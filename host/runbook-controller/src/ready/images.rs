@@ -12,7 +12,6 @@ use runbook_model::call::{Answer, Command, ReadOp, SshRead, Target};
 use runbook_model::manifest::condition::{self, Condition};
 use runbook_model::manifest::{ImageInput, ImageSource};
 use runbook_packs::registry::{Client, Credentials, Options, Reference};
-use serde::Deserialize as _;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::time::timeout_at;
@@ -141,9 +140,7 @@ fn without_secrets(value: &Value) -> Option<String> {
 
 /// Returns the images in Kubernetes objects or Compose services, or `None` if the YAML is invalid.
 fn in_yaml(text: &str) -> Option<Vec<String>> {
-    let documents = serde_yaml_ng::Deserializer::from_str(text).map(Value::deserialize);
-    let documents: Result<Vec<Value>, _> = documents.collect();
-    Some(documents.ok()?.iter().flat_map(in_objects).collect())
+    Some(runbook_yaml::documents(text).ok()?.iter().flat_map(in_objects).collect())
 }
 
 fn in_objects(value: &Value) -> Vec<String> {

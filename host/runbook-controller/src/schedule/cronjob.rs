@@ -40,7 +40,7 @@ pub fn cronjob_manifest(
 ) -> Result<String, ControllerError> {
     let (loaded, needed) = runbook_files::collect(&options.file, frontend)?;
     let (objects, record) = objects(&loaded, &needed, options, image, frontend)?;
-    let texts: Result<Vec<String>, _> = objects.iter().map(serde_yaml_ng::to_string::<Value>).collect();
+    let texts: Result<Vec<String>, _> = objects.iter().map(runbook_yaml::to_string::<Value>).collect();
     let head = head(&loaded, &record.name, frontend);
     record.remember();
     Ok(head + &texts.map_err(ControllerError::internal)?.join("---\n"))
@@ -104,7 +104,7 @@ pub(super) fn objects(
         );
     }
     let context = known.and_then(|(_, context)| context.as_deref());
-    let kubeconfig = serde_yaml_ng::to_string(&clusters::kubeconfig(context)).map_err(ControllerError::internal)?;
+    let kubeconfig = runbook_yaml::to_string(&clusters::kubeconfig(context)).map_err(ControllerError::internal)?;
 
     let metadata = json!({ "name": name, "labels": { "app.kubernetes.io/name": "runbook" } });
     // Kubernetes would replace `$(NAME)` with a variable of the container.

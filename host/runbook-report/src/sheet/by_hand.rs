@@ -227,7 +227,7 @@ fn attribute_commands(attributes: &Attributes, path: &str) -> String {
 fn kube(op: &KubeWrite) -> String {
     match op {
         KubeWrite::Apply { manifest, .. } => {
-            let yaml = serde_yaml_ng::to_string(manifest).unwrap_or_default();
+            let yaml = runbook_yaml::to_string(manifest).unwrap_or_default();
             format!("kubectl apply --server-side -f - {}", here_document(&yaml))
         }
         KubeWrite::Patch { object, patch_type, patch, subresource } => {

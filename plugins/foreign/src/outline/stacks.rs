@@ -181,7 +181,7 @@ fn added_mounts(stack: &Stack) -> Option<String> {
         services.entry(&service.name).or_default().entry("volumes").or_default().push(line);
         volumes.extend(is_volume_name(&source).then(|| (source, json!({ "external": true }))));
     }
-    serde_yaml_ng::to_string(&json!({ "services": services, "volumes": volumes })).ok().filter(|_| !services.is_empty())
+    runbook_yaml::to_string(&json!({ "services": services, "volumes": volumes })).ok().filter(|_| !services.is_empty())
 }
 
 /// Returns the input `servers` of a test restore.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use serde_yaml_ng::Value as Yaml;
+use runbook_yaml::Value as Yaml;
 
 use super::FILES;
 use super::reader::items;
@@ -36,7 +36,7 @@ pub(crate) struct StackFiles {
 }
 
 fn parse(text: &str) -> Yaml {
-    serde_yaml_ng::from_str(text).unwrap_or_default()
+    runbook_yaml::from_str(text).unwrap_or_default()
 }
 
 /// Returns the paths that a Compose file names with `include` and `extends`, and with `env_file`.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_yaml_ng::Value as Yaml;
+use runbook_yaml::Value as Yaml;
 
 use super::files::PROJECT;
 use super::{Mount, Network, Service, Stack, StackFiles};
@@ -14,11 +14,14 @@ const HOME: &str = "/runbook-home";
 const COPIES: &str = "/runbook-copies/_/_/_/_";
 
 fn parse(text: &str, variables: &mut Variables) -> Result<Yaml, String> {
-    let unreadable = |error: serde_yaml_ng::Error| match error.location() {
+    let unreadable = |error: runbook_yaml::Error| match error.location() {
         Some(place) => format!("its YAML has a mistake in line {}", place.line()),
-        None => "its YAML has a mistake".to_owned(),
+        None => match runbook_yaml::Prepared::new(text) {
+            Ok(_) => "its YAML has a mistake".to_owned(),
+            Err(limit) => format!("its YAML exceeds a limit: {limit}"),
+        },
     };
-    let mut document: Yaml = serde_yaml_ng::from_str(text).map_err(unreadable)?;
+    let mut document: Yaml = runbook_yaml::from_str(text).map_err(unreadable)?;
     document.apply_merge().map_err(unreadable)?;
     fill(&mut document, variables);
     Ok(document)
@@ -261,5 +264,14 @@ mod tests {
             [("postgres:16", "5433/tcp")]
         );
         assert_eq!(Vec::from_iter(stack.unset), ["NAME"]);
+    }
+
+    #[test]
+    fn a_service_gets_the_mounts_of_the_latest_anchor_of_that_name() {
+        let compose = "services:\n  a: {image: x, volumes: &v [/a:/d]}\n  b: {image: x, volumes: &v [/b:/d]}\n  \
+            c: {image: x, volumes: &w [/c:/d]}\n  d: {image: x, volumes: *v}\n";
+        let texts = [("/b/compose.yaml".to_owned(), compose.to_owned())].into();
+        let stack = StackFiles::find(&std::rc::Rc::new(texts), &[])[0].read("/srv/app", None, "/root").unwrap();
+        assert_eq!(Vec::from_iter(stack.mounts().map(|mount| mount.place.as_str())), ["/a", "/b", "/c", "/b"]);
     }
 }

@@ -143,7 +143,7 @@ impl<'a> Contents<'a> {
         self.host_name.extend(texts.get("/etc/hostname").cloned());
         for (path, text) in &texts {
             self.configured.extend(text.contains("_databases:").then(|| Configured::read(text)).into_iter().flatten());
-            let document = path.contains("autorestic").then(|| serde_yaml_ng::from_str::<Value>(text).ok()).flatten();
+            let document = path.contains("autorestic").then(|| runbook_yaml::from_str::<Value>(text).ok()).flatten();
             for (name, location) in document.iter().filter_map(|it| it["locations"].as_object()).flatten() {
                 let from =
                     location["from"].as_str().or(location["from"][0].as_str()).filter(|_| location["type"] == "volume");

@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use serde_yaml_ng::Value as Yaml;
+use runbook_yaml::Value as Yaml;
 
 /// A key with a list, and which of its items go.
 pub(super) type Shortened<'a> = (&'a str, fn(&Yaml) -> bool);
@@ -25,7 +25,7 @@ pub(super) fn without(text: &str, path: &[&str], keys: &[&str], lists: &[Shorten
     let mut instead: Vec<(usize, String)> = Vec::new();
     for (key, goes_too) in lists {
         let Some(block) = block(&lines, within.clone(), key) else { continue };
-        let whole: Yaml = serde_yaml_ng::from_str(&lines[block.clone()].join("\n")).ok()?;
+        let whole: Yaml = runbook_yaml::from_str(&lines[block.clone()].join("\n")).ok()?;
         let all = whole.get(*key)?.as_sequence()?;
         let left: Vec<&Yaml> = all.iter().filter(|item| !goes_too(item)).collect();
         if left.len() == all.len() {

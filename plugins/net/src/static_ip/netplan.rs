@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
 use runbook_sdk::prelude::*;
-use serde_yaml_ng::Value as Yaml;
+use runbook_yaml::Value as Yaml;
 
 use super::input::{Address, Mode};
 use super::interfaces::Interfaces;
@@ -122,7 +122,7 @@ impl Files {
     }
 
     fn parsed(&self) -> Result<Vec<(&str, Yaml)>> {
-        let parse = |(path, content): &'_ (String, String)| match serde_yaml_ng::from_str(content) {
+        let parse = |(path, content): &'_ (String, String)| match runbook_yaml::from_str(content) {
             Ok(yaml) => Ok(yaml),
             Err(_) if content.contains(HIDDEN) => Err(Error::conflict(format!(
                 "{path} has passwords within braces, which cannot be left out when it is read: write them on lines of their own"
@@ -267,10 +267,10 @@ impl Files {
             }
             definition.forget_addresses(&mut yaml);
             let text = definition.text_without_addresses(&before);
-            let text = match text.filter(|text| serde_yaml_ng::from_str::<Yaml>(text).is_ok_and(|read| read == yaml)) {
+            let text = match text.filter(|text| runbook_yaml::from_str::<Yaml>(text).is_ok_and(|read| read == yaml)) {
                 Some(text) => text,
                 // Written in an unusual way: it means the same afterwards, without its comments.
-                None => serde_yaml_ng::to_string(&yaml)
+                None => runbook_yaml::to_string(&yaml)
                     .map_err(|error| Error::failed(format!("{path} cannot be written again: {error}")))?,
             };
             let after = format!("# The addresses of {interface} are in {own} now (runbook, net/static-ip).\n{text}");
@@ -504,7 +504,7 @@ mod tests {
         let changes = now.changes(&wanted).unwrap();
         let [theirs, ours] = &changes[..] else { panic!("{changes:?}") };
         assert_eq!((theirs.before.as_ref(), theirs.path.as_str()), (Some(&other), "/etc/netplan/01-netcfg.yaml"));
-        let yaml: Yaml = serde_yaml_ng::from_str(&theirs.after).unwrap();
+        let yaml: Yaml = runbook_yaml::from_str(&theirs.after).unwrap();
         let one = &yaml["network"]["ethernets"]["enp1s0"];
         assert_eq!((one.get("addresses"), one.get("routes")), (None, None));
         assert_eq!(

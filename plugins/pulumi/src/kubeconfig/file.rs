@@ -11,12 +11,12 @@ pub(super) struct Kubeconfig(Value);
 impl Kubeconfig {
     /// The error doesn't quote the text, which holds keys.
     pub(super) fn parse(text: &str, place: &str) -> Result<Self> {
-        let parsed = serde_yaml_ng::from_str::<Value>(text).ok().filter(|it| it.is_object() || it.is_null());
+        let parsed = runbook_yaml::from_str::<Value>(text).ok().filter(|it| it.is_object() || it.is_null());
         parsed.map(Self).context(format!("{place} is no kubeconfig"))
     }
 
     pub(super) fn text(&self) -> Result<String> {
-        serde_yaml_ng::to_string(&self.0).map_err(|error| Error::failed(error.to_string()))
+        runbook_yaml::to_string(&self.0).map_err(|error| Error::failed(error.to_string()))
     }
 
     /// Returns a cluster, user or context.

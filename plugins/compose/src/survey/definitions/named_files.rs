@@ -75,7 +75,7 @@ fn interpolate(site: &Site<'_>, sources: &[Source<'_>], named: &mut [Vec<(Role, 
     };
     let results = site.look(kit::DOCKER, &due.iter().map(job).collect::<Vec<_>>())?;
     for ((_, named), ended) in due.into_iter().zip(results) {
-        let config: Value = serde_yaml_ng::from_str(&ended.lines.join("\n")).unwrap_or_default();
+        let config: Value = runbook_yaml::from_str(&ended.lines.join("\n")).unwrap_or_default();
         for (at, (_, path)) in named.iter_mut().enumerate() {
             if let Some(value) = config["services"]["x"]["labels"][format!("p{at}")].as_str() {
                 value.clone_into(path);

@@ -1,14 +1,21 @@
 //! Finds values by their keys in JSON, YAML, dotenv and INI text. No error quotes the text.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 
+use runbook_yaml::{LimitError, Prepared};
 use serde::de::{self, DeserializeSeed, Deserializer, VariantAccess as _};
+
+/// The most bytes of all keys together. Each key repeats the names of the tables above it.
+const MAX_KEY_BYTES: usize = 64 << 20;
 
 /// The values of a file, each with its key, such as `repos.0.password`. Of equal keys, the first one counts.
 #[derive(Default)]
-pub(crate) struct Document {
+pub struct Document {
     entries: Vec<Entry>,
+    /// The index of the first entry with each key.
+    first: HashMap<String, usize>,
+    key_bytes: usize,
     /// The number of YAML documents. Several are like a list, so each key begins with a number.
     count: usize,
 }
@@ -30,49 +37,65 @@ enum Leaf {
 
 /// The reason why a file doesn't give a value. Each message follows the name of the file.
 #[derive(Debug, PartialEq, thiserror::Error)]
-pub(crate) enum DocumentError {
+pub enum DocumentError {
+    /// The text has a mistake.
     #[error("is not valid {format}{}", line.map(|line| format!(" (line {line})")).unwrap_or_default())]
-    Syntax { format: &'static str, line: Option<usize> },
+    Syntax {
+        /// The format that the text seems to have.
+        format: &'static str,
+        /// The line of the mistake, from 1.
+        line: Option<usize>,
+    },
+    /// The text exceeds a limit of YAML.
+    #[error("exceeds a limit: {0}")]
+    Limit(#[from] LimitError),
+    /// The keys are too long.
+    #[error("exceeds a limit: written out in full, its keys take more than {} MiB", MAX_KEY_BYTES >> 20)]
+    LongKeys,
+    /// No value has this key.
     #[error("has no key `{0}`")]
     NoKey(String),
+    /// Several documents have the key. These are its full forms.
     #[error("has that key in several documents: write one of {}", .0.join(", "))]
     Ambiguous(Vec<String>),
+    /// The value of this key is a table or a list.
     #[error("has a table or a list at `{0}`: name one value in it")]
     Collection(String),
+    /// The value of this key has a tag.
     #[error("has a YAML tag, such as `!include`, at `{0}`: name the file that holds the value itself")]
     Tagged(String),
 }
 
 impl Document {
     /// Parses a text, and tells the format by its content.
-    pub(crate) fn parse(text: &str) -> Result<Self, DocumentError> {
+    pub fn parse(text: &str) -> Result<Self, DocumentError> {
         let mut document = Self::default();
         let is_content = |line: &&str| !line.is_empty() && !line.starts_with(['#', ';']);
         let first = text.lines().map(str::trim).find(is_content).unwrap_or_default();
         if let Some(json) = json(text) {
-            document.add("", &json);
+            document.add("", &json)?;
         } else if assignment(first).is_some() || section(first).is_some() {
-            dotenv(text)?.into_iter().for_each(|(key, value)| document.add(&key, &Node::Text(value)));
+            dotenv(text)?.into_iter().try_for_each(|(key, value)| document.add(&key, &Node::Text(value)))?;
         } else {
             let format = if first.starts_with(['{', '[']) { "JSON" } else { "YAML" };
-            let syntax = |error: serde_yaml_ng::Error| DocumentError::Syntax {
+            let syntax = |error: runbook_yaml::Error| DocumentError::Syntax {
                 format,
                 line: error.location().map(|place| place.line()),
             };
-            let mut nodes = yaml(text).map_err(syntax)?;
+            let mut nodes = yaml(&Prepared::new(text)?).map_err(syntax)?;
             nodes.retain(|node| !matches!(node, Node::Null));
             document.count = nodes.len();
             match &nodes[..] {
-                [only] => document.add("", only),
-                _ => document.add("", &Node::List(nodes)),
+                [only] => document.add("", only)?,
+                _ => document.add("", &Node::List(nodes))?,
             }
         }
         Ok(document)
     }
 
     /// Returns the value of a key.
-    pub(crate) fn get(&self, key: &str) -> Result<&str, DocumentError> {
-        let find = |key: &str| self.entries.iter().find(|entry| entry.key == key);
+    pub fn get(&self, key: &str) -> Result<&str, DocumentError> {
+        let find = |key: &str| self.first.get(key).map(|index| &self.entries[*index]);
         // The number of the document can be left out if only one has the key.
         let mut found = Vec::from_iter(find(key));
         if found.is_empty() && self.count > 1 {
@@ -90,7 +113,7 @@ impl Document {
     }
 
     /// Returns all single values with their keys.
-    pub(crate) fn values(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub fn values(&self) -> impl Iterator<Item = (&str, &str)> {
         self.entries.iter().filter_map(|entry| match &entry.value {
             Leaf::Text(text) if !entry.key.is_empty() => Some((entry.key.as_str(), text.as_str())),
             _ => None,
@@ -98,13 +121,13 @@ impl Document {
     }
 
     /// Returns the keys that may be shown. A line of Base64 looks like `KEY=` or `KEY==`, so those are left out.
-    pub(super) fn keys(&self) -> Vec<&str> {
+    pub fn keys(&self) -> Vec<&str> {
         let has_value = |entry: &&Entry| matches!(&entry.value, Leaf::Text(text) if !text.trim_matches('=').is_empty());
         let named = self.entries.iter().filter(|entry| !entry.is_from_text && !entry.key.is_empty());
         named.filter(has_value).map(|entry| entry.key.as_str()).collect()
     }
 
-    fn add(&mut self, key: &str, node: &Node) {
+    fn add(&mut self, key: &str, node: &Node) -> Result<(), DocumentError> {
         let below = |name: &str| if key.is_empty() { name.to_owned() } else { format!("{key}.{name}") };
         let value = match node {
             Node::Text(text) => Leaf::Text(text.clone()),
@@ -112,36 +135,46 @@ impl Document {
             Node::Tagged => Leaf::Tagged,
             Node::List(_) | Node::Map(_) => Leaf::Collection,
         };
-        self.entries.push(Entry { key: key.to_owned(), value, is_from_text: false });
+        self.push(Entry { key: key.to_owned(), value, is_from_text: false })?;
         match node {
             Node::List(items) => {
-                items.iter().enumerate().for_each(|(index, item)| self.add(&below(&index.to_string()), item));
+                items.iter().enumerate().try_for_each(|(index, item)| self.add(&below(&index.to_string()), item))?;
                 // As in an environment, the last of several assignments counts.
                 for item in items.iter().rev() {
                     if let Node::Text(text) = item
                         && let Some((name, value)) = text.split_once('=').filter(|(name, _)| is_name(name))
                     {
-                        self.entries.push(Entry {
-                            key: below(name),
-                            value: Leaf::Text(value.to_owned()),
-                            is_from_text: true,
-                        });
+                        self.push(Entry { key: below(name), value: Leaf::Text(value.to_owned()), is_from_text: true })?;
                     }
                 }
             }
             Node::Map(entries) => {
                 let (merged, own): (Vec<_>, Vec<_>) = entries.iter().partition(|(name, _)| name == "<<");
-                own.iter().for_each(|(name, value)| self.add(&below(name), value));
+                own.iter().try_for_each(|(name, value)| self.add(&below(name), value))?;
                 for (_, value) in merged {
                     match value {
-                        Node::List(tables) => tables.iter().for_each(|table| self.add(key, table)),
-                        table => self.add(key, table),
+                        Node::List(tables) => tables.iter().try_for_each(|table| self.add(key, table))?,
+                        table => self.add(key, table)?,
                     }
                 }
             }
             Node::Text(_) | Node::Null | Node::Tagged => {}
         }
+        Ok(())
     }
+
+    fn push(&mut self, entry: Entry) -> Result<(), DocumentError> {
+        count_key(&mut self.key_bytes, &entry.key)?;
+        self.first.entry(entry.key.clone()).or_insert(self.entries.len());
+        self.entries.push(entry);
+        Ok(())
+    }
+}
+
+/// Adds a key to the bytes of all keys, and fails past their limit.
+fn count_key(total: &mut usize, key: &str) -> Result<(), DocumentError> {
+    *total += key.len();
+    if *total > MAX_KEY_BYTES { Err(DocumentError::LongKeys) } else { Ok(()) }
 }
 
 fn is_name(name: &str) -> bool {
@@ -162,7 +195,7 @@ fn section(line: &str) -> Option<&str> {
 
 /// Reads assignments with Compose's rules for quotes and comments. `$NAME` isn't expanded.
 fn dotenv(text: &str) -> Result<BTreeMap<String, String>, DocumentError> {
-    let (mut values, mut prefix) = (BTreeMap::new(), String::new());
+    let (mut values, mut prefix, mut key_bytes) = (BTreeMap::new(), String::new(), 0);
     let mut lines = text.lines().enumerate();
     while let Some((index, line)) = lines.next() {
         if let Some(name) = section(line.trim_start()) {
@@ -171,26 +204,22 @@ fn dotenv(text: &str) -> Result<BTreeMap<String, String>, DocumentError> {
         let Some((name, rest)) = assignment(line.trim_start()) else { continue };
         let value = match rest.trim_start().chars().next() {
             Some(quote @ ('"' | '\'')) => {
-                let mut quoted = rest.trim_start()[1..].to_owned();
-                loop {
-                    if let Some(value) = unquote(&quoted, quote) {
-                        break value;
-                    }
-                    let unclosed = DocumentError::Syntax { format: "dotenv", line: Some(index + 1) };
-                    quoted.push('\n');
-                    quoted.push_str(lines.next().ok_or(unclosed)?.1);
-                }
+                let later = lines.by_ref().flat_map(|(_, line)| "\n".chars().chain(line.chars()));
+                let unclosed = DocumentError::Syntax { format: "dotenv", line: Some(index + 1) };
+                unquote(rest.trim_start()[1..].chars().chain(later), quote).ok_or(unclosed)?
             }
             _ => rest.split(" #").next().unwrap_or_default().trim().to_owned(),
         };
-        values.insert(format!("{prefix}{name}"), value);
+        let key = format!("{prefix}{name}");
+        count_key(&mut key_bytes, &key)?;
+        values.insert(key, value);
     }
     Ok(values)
 }
 
 /// Returns the text up to the closing quote, or `None` if there is none.
-fn unquote(text: &str, quote: char) -> Option<String> {
-    let (mut value, mut chars) = (String::new(), text.chars());
+fn unquote(mut chars: impl Iterator<Item = char>, quote: char) -> Option<String> {
+    let mut value = String::new();
     loop {
         match chars.next()? {
             c if c == quote => return Some(value),
@@ -226,10 +255,9 @@ fn json(text: &str) -> Option<Node> {
 
 /// Parses YAML documents. The parser only gives a scalar as it was typed when it's asked for a string. So a first
 /// pass finds out where the scalars are, and a second one reads them.
-fn yaml(text: &str) -> Result<Vec<Node>, serde_yaml_ng::Error> {
-    let documents = || serde_yaml_ng::Deserializer::from_str(text);
+fn yaml(text: &Prepared<'_>) -> Result<Vec<Node>, runbook_yaml::Error> {
     let read = |(first, second)| NodeReader(Some(&NodeReader(None).deserialize(first)?)).deserialize(second);
-    documents().zip(documents()).map(read).collect()
+    text.documents().zip(text.documents()).map(read).collect()
 }
 
 enum Node {
@@ -343,6 +371,7 @@ mod tests {
             ("<<: !include common.yaml\nkeep: !include [a, b]\n7: seven", "7", "seven"),
             ("base: &base { a: 01, b: 2 }\nown: { <<: *base, b: 3 }", "own.a", "01"),
             ("base: &base { a: 01, b: 2 }\nown: { <<: *base, b: 3 }", "own.b", "3"),
+            ("old: &p one\nnew: &p two\nuser: &u ann\nown: *p", "own", "two"),
             ("a: |\n  one\n  two\n", "a", "one\ntwo\n"),
             ("a: 1\n---\nb: 2\n---\n", "b", "2"),
             ("a: 1\n---\na: 2\n", "1.a", "2"),
@@ -353,6 +382,20 @@ mod tests {
         ] {
             assert_eq!(get(text, key).as_deref(), Ok(value), "{text}");
         }
+    }
+
+    /// If the work grew with the square of the length, each of these would take hours or all memory.
+    #[test]
+    fn long_files_are_read_or_refused() {
+        let (many, long) = (200_000, "k".repeat(1 << 20));
+        let lines = "B=0123456789\n".repeat(many);
+        assert_eq!(get(&format!("a='{lines}'"), "a"), Ok(lines.clone()));
+        assert!(matches!(get(&format!("a='{lines}"), "a"), Err(DocumentError::Syntax { line: Some(1), .. })));
+        assert_eq!(get(&("b: 1\n---\n".repeat(many) + "a: 2"), "a").as_deref(), Ok("2"));
+        assert_eq!(get(&format!("[{long}]\n{lines}"), "a"), Err(DocumentError::LongKeys));
+        assert_eq!(get(&format!("{{\"{long}\": [{}1]}}", "1,".repeat(many)), "a"), Err(DocumentError::LongKeys));
+        let aliases = format!("a: &a {long}\nb: [{}]", "*a,".repeat(many));
+        assert_eq!(get(&aliases, "a"), Err(LimitError::Repetition(2).into()));
     }
 
     #[test]
