@@ -32,7 +32,7 @@ fn yaml_whose_aliases_would_fill_the_memory_is_refused_in_inputs_and_in_answers_
         "[[step]]\nid = \"cat\"\nuses = \"core/command\"\non = \"here\"\nwith = {{ argv = [\"cat\", \"{file}\"], changed_when = \"never\" }}\n"
     );
 
-    let input = "[inputs.a]\nfrom = { file = \"large.yaml\", key = \"a\" }\n";
+    let input = "[inputs.a]\ntype = \"string\"\nfrom = { file = \"large.yaml\", key = \"a\" }\n";
     env.write("x.toml", local(&format!("{input}{cat}")));
     env.run(&["exec", "x.toml"]).code(3).stderr_has(reason);
 
