@@ -51,10 +51,12 @@ begin_copy() {
 }
 
 # Unpacks the archive that a command in the pod prints: FOLDER COMMAND...
+# When a command ends, kubectl can lose what a slow reader hasn't taken yet. So 32 MiB of zeros follow, which tar skips.
 receive() {
   target=$1
   shift
-  { in_pod "$@" < /dev/null || : > "$part.failed"; } | tar -C "$target" --numeric-owner -xipf -
+  # shellcheck disable=SC2016 # Another shell runs it.
+  { in_pod sh -c '"$@" && head -c 33554432 /dev/zero' sh "$@" < /dev/null || : > "$part.failed"; } | tar -C "$target" --numeric-owner -xipf -
   [ ! -e "$part.failed" ] || exit 1
 }
 

@@ -60,6 +60,14 @@ spec:
       volumes: [{name: d, persistentVolumeClaim: {claimName: films}}]
 "#;
 
+/// Loses the end of an archive and succeeds, as `kubectl exec` sometimes does when its reader is slow.
+const LOSSY_KUBECTL: &str = r#"#!/bin/sh
+case $* in
+  *' -cf '*) : > /run/lossy-kubectl; /usr/bin/kubectl "$@" | head -c -1000001 ;;
+  *) exec /usr/bin/kubectl "$@" ;;
+esac
+"#;
+
 #[test]
 fn a_share_is_saved_and_restored_through_a_pod() {
     let house = House::around(Bench::new());
@@ -81,7 +89,9 @@ fn a_share_is_saved_and_restored_through_a_pod() {
     let (mover_is, run) = (format!("mover={}", cluster.node()), |file, more: &[&str]| house.with_mover(file, more));
     run("claims-save.toml", &[]).code(1).stderr_has("no kubectl on this host reaches the cluster");
     house.give_kubeconfig();
+    mover.machine().put("/usr/local/bin/kubectl", LOSSY_KUBECTL, 0o755);
     run("claims-save.toml", &[]).ok();
+    assert!(mover.run(&["rm", "/run/lossy-kubectl", "/usr/local/bin/kubectl"]).status.success(), "it wasn't used");
     let later = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: later, namespace: \"${NAMESPACE}\"},
         spec: {storageClassName: none, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}}";
     cluster.apply_text(later);
