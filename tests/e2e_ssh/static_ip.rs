@@ -295,6 +295,28 @@ fn a_primary_address_ends_a_lease_and_what_takes_it_back_asks_for_one_again() {
     assert_eq!(files(&lab), before);
 }
 
+/// Leaves the interface without the lease that networkd has just acquired, as a race in `netplan apply` sometimes does.
+const LOSSY_NETPLAN: &str = r#"#!/bin/sh
+/usr/sbin/netplan "$@" || exit
+[ "$1" = apply ] && grep -q '^DHCP=' /run/systemd/network/*.network || exit 0
+sleep 2
+until ip -4 -o addr show dev eth0 | grep -qw dynamic; do sleep 0.2; done
+echo 1 > /proc/sys/net/ipv4/conf/eth0/promote_secondaries
+ip -4 addr flush dev eth0 dynamic
+echo lost >> /run/lost-leases
+"#;
+
+#[test]
+fn a_lease_that_networkd_loses_is_asked_for_again() {
+    let (lab, env) = house_of(Renderer::Dhcp, &[1], "with.window = \"60s\"", "");
+    lab.host("h1").machine().put("/usr/local/sbin/netplan", LOSSY_NETPLAN, 0o755);
+    env.run(&["exec", "x.toml"]).ok();
+    assert_eq!(has(&lab), [1, 50]);
+    env.run(&["undo"]).ok();
+    assert_eq!(has(&lab), [1]);
+    assert_eq!(lab.host("h1").run(&["cat", "/run/lost-leases"]).stdout, b"lost\nlost\n");
+}
+
 /// What the profile of NetworkManager says: method, addresses, gateway, name servers.
 fn profile(lab: &SshLab) -> String {
     let fields = "ipv4.method,ipv4.addresses,ipv4.gateway,ipv4.dns";

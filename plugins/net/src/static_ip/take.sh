@@ -4,6 +4,7 @@
 #   file PATH MODE FILE   PATH has the content of FILE
 #   gone PATH             nothing is there
 #   netplan               its files come into force
+#   lease                 networkd is asked again while the interface has no lease
 #   profile UUID METHOD ADDRESSES GATEWAY DNS   the profile of NetworkManager says so, and comes into force
 #   down                  ifupdown takes the interface down, where it cannot change it as it is
 #   up                    ifupdown brings it up as its files say
@@ -40,6 +41,14 @@ has() {
     sleep 1
   done
 }
+# networkd can lose the address of a lease that arrives during `netplan apply`. A DHCP server that is down is no failure.
+lease() {
+  for n in $(seq 15); do
+    sleep 1
+    if ip -4 -o addr show dev "$i" | grep -qw dynamic; then return; fi
+    case $n in 5 | 10) networkctl reconfigure "$i" ;; esac
+  done
+}
 drop() {
   there "$1" || return 0
   # Else the kernel takes the others of the same network along.
@@ -64,6 +73,7 @@ while [ $# -gt 0 ]; do
     file) lay "$2" "$3" "$4"; shift 4 ;;
     gone) rm -f "$2" || fail "$2 cannot be removed"; shift 2 ;;
     netplan) netplan generate && netplan apply || fail "netplan does not put it into force"; shift ;;
+    lease) lease; shift ;;
     profile)
       nmcli con mod "$2" ipv4.method "$3" ipv4.addresses "$4" ipv4.gateway "$5" ipv4.dns "$6" && nmcli con up "$2" ||
         fail "NetworkManager does not put it into force"

@@ -82,6 +82,10 @@ impl Takeover<'_> {
         self.held.first().is_some_and(|held| held.address == self.address)
     }
 
+    fn has_lease(&self) -> bool {
+        self.held.iter().any(|held| held.is_leased)
+    }
+
     /// The addresses that go.
     fn others(&self) -> impl Iterator<Item = Held> + '_ {
         let go = self.mode == Mode::Primary;
@@ -105,6 +109,9 @@ impl Takeover<'_> {
                     self.others().for_each(|other| words.say(["drop", &other.address.to_string()]));
                 }
                 words.say(["netplan"]);
+                if self.has_lease() && self.mode == Mode::Additional {
+                    words.say(["lease"]);
+                }
             }
             How::Interfaces(changes) => {
                 self.by_ifupdown(&mut words, changes, |change| Some(&change.after));
@@ -158,6 +165,9 @@ impl Takeover<'_> {
                     words.say(["drop", &self.address.to_string()]);
                 }
                 words.say(["netplan"]);
+                if self.has_lease() {
+                    words.say(["lease"]);
+                }
             }
             How::Interfaces(changes) => self.by_ifupdown(&mut words, changes, |change| change.before.as_ref()),
             How::Profile { uuid, now, .. } => words.profile(uuid, now),
@@ -219,7 +229,7 @@ mod tests {
         assert_eq!(
             revert.argv.join(" "),
             "eth0 gone /etc/netplan/90.yaml file /etc/netplan/01.yaml 600 {f0} keep 192.168.1.6/24 drop 192.168.1.5/24 netplan \
-             has 192.168.1.6/24 not 192.168.1.5/24 tell 192.168.1.6"
+             lease has 192.168.1.6/24 not 192.168.1.5/24 tell 192.168.1.6"
         );
         assert_eq!(revert.files, [("f0".to_owned(), "old".to_owned())]);
     }
