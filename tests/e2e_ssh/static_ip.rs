@@ -310,11 +310,26 @@ echo lost >> /run/lost-leases
 fn a_lease_that_networkd_loses_is_asked_for_again() {
     let (lab, env) = house_of(Renderer::Dhcp, &[1], "with.window = \"60s\"", "");
     lab.host("h1").machine().put("/usr/local/sbin/netplan", LOSSY_NETPLAN, 0o755);
-    env.run(&["exec", "x.toml"]).ok();
+    let out = env.run(&["exec", "x.toml"]).ok();
+    assert!(!out.stderr.contains(NO_LEASE), "{out}");
     assert_eq!(has(&lab), [1, 50]);
     env.run(&["undo"]).ok();
     assert_eq!(has(&lab), [1]);
     assert_eq!(lab.host("h1").run(&["cat", "/run/lost-leases"]).stdout, b"lost\nlost\n");
+}
+
+const NO_LEASE: &str = "has no address from DHCP";
+
+#[test]
+fn without_a_dhcp_server_the_address_is_taken_and_each_run_warns() {
+    let (mut lab, env) = house_of(Renderer::Dhcp, &[1, 50], "with.window = \"60s\"", "");
+    lab.stop_dhcp();
+    for counts in ["1 changed, 0 unchanged", "0 changed, 1 unchanged"] {
+        let last = format!("succeeded: 1 steps, {counts}, 0 skipped, 0 failed");
+        let out = env.run(&["exec", "x.toml"]).ok().last_line(&last);
+        assert_eq!(out.stderr.matches(NO_LEASE).count(), 1, "{out}");
+        assert_eq!(has(&lab), [50]);
+    }
 }
 
 /// What the profile of NetworkManager says: method, addresses, gateway, name servers.

@@ -204,7 +204,7 @@ impl Lan {
         self.dhcp = Some((server, dir));
     }
 
-    fn stop_dhcp(&mut self) {
+    pub(crate) fn stop_dhcp(&mut self) {
         if let Some((mut server, _)) = self.dhcp.take() {
             drop(server.kill());
             drop(server.wait());

@@ -241,6 +241,15 @@ impl SshLab {
         self.lan.as_ref().expect("the lab was started on a LAN")
     }
 
+    /// Ends the LAN's DHCP server.
+    ///
+    /// # Panics
+    ///
+    /// When the servers are on no LAN.
+    pub fn stop_dhcp(&mut self) {
+        self.lan.as_mut().expect("the lab was started on a LAN").stop_dhcp();
+    }
+
     /// The servers, the jump host first where there is one.
     pub fn hosts(&self) -> &[SshHost] {
         &self.hosts

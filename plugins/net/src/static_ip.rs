@@ -71,6 +71,9 @@ pub(crate) fn converge(input: Input) -> Result<Outputs> {
             site.refuse_what_is_taken(&wish, interface)?;
         }
         site.take(&wish, &takeover)?;
+    } else if matches!(how, How::Netplan(_)) {
+        // The warnings of `verify` are only shown after a change.
+        site.warn_of_a_missing_lease(interface)?;
     }
     Ok(Outputs { interface: interface.name.clone(), address: wish.address.to_string(), before })
 }
@@ -101,7 +104,10 @@ pub(crate) fn verify(input: Input) -> Result<Vec<String>> {
         }
     }
     let (who, said) = match site.how(&wish, interface)? {
-        How::Netplan(_) => ("netplan", site.root(["netplan", "get"]).observe()?),
+        How::Netplan(_) => {
+            site.warn_of_a_missing_lease(interface)?;
+            ("netplan", site.root(["netplan", "get"]).observe()?)
+        }
         How::Interfaces(_) => ("ifupdown", site.root(["ifquery", name]).observe()?),
         How::Profile { .. } => {
             ("NetworkManager", site.root(["nmcli", "-g", "IP4.ADDRESS", "device", "show", name]).observe()?)
@@ -225,6 +231,19 @@ impl Site {
         let (gateway, dns) = wish.way_out(known)?;
         let wanted = now.wanted(wish.address, wish.mode, gateway, &dns);
         Ok(How::Profile { uuid, now, wanted })
+    }
+
+    /// It isn't a failure, because the DHCP server may be the machine that was lost.
+    fn warn_of_a_missing_lease(&self, interface: &Interface) -> Result<()> {
+        let has_lease = interface.held().iter().any(|held| held.is_leased);
+        if !has_lease && self.files.use_dhcp(&interface.name, &interface.mac)? {
+            warn!(
+                "{} on {} has no address from DHCP, so it may lack a gateway and name servers: check the DHCP server",
+                interface.name,
+                self.machine.name()
+            );
+        }
+        Ok(())
     }
 
     /// Where the way out leads now, and who is asked for names.

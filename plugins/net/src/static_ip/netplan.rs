@@ -179,6 +179,13 @@ impl Files {
         Ok(others.map(Own::read).all(|said| said.nameservers.is_empty()))
     }
 
+    /// Whether the interface asks for an address by DHCP. The last file that says so decides.
+    pub(super) fn use_dhcp(&self, interface: &str, mac: &str) -> Result<bool> {
+        let Some(definition) = self.definition(interface, mac)? else { return Ok(false) };
+        let parsed = self.parsed()?;
+        Ok(parsed.iter().rev().find_map(|(_, yaml)| Own::read(definition.of(yaml)?).dhcp4) == Some(true))
+    }
+
     /// The files that have to change, ours last.
     ///
     /// # Errors
@@ -481,6 +488,16 @@ mod tests {
     fn an_address_that_another_file_gives_needs_no_file() {
         let now = files(&[("/etc/netplan/01-netcfg.yaml", STATIC)]);
         assert_eq!(now.changes(&wanted("192.168.1.5/24", Mode::Additional)).unwrap(), []);
+    }
+
+    #[test]
+    fn only_a_primary_address_stops_asking_for_a_lease() {
+        let now = files(&[("/etc/netplan/50-cloud-init.yaml", CLOUD)]);
+        for (mode, asks) in [(Mode::Additional, true), (Mode::Primary, false)] {
+            let changes = now.changes(&wanted("192.168.1.5/24", mode)).unwrap();
+            assert_eq!(after(&now, &changes).use_dhcp("enp1s0", MAC).unwrap(), asks);
+        }
+        assert!(!now.use_dhcp("enp2s0", MAC).unwrap());
     }
 
     #[test]
