@@ -35,13 +35,40 @@ pub(crate) struct StackFiles {
     pub(crate) records: Vec<Record>,
 }
 
-fn parse(text: &str) -> Yaml {
-    runbook_yaml::from_str(text).unwrap_or_default()
+/// What a YAML file is to Compose.
+#[derive(PartialEq, Eq)]
+enum Kind {
+    Stack,
+    /// It has services, but they need another file.
+    Overlay,
+    Other,
+}
+
+impl Kind {
+    /// Judges a file that can't be parsed by its words, so that its stack is reported instead of overlooked.
+    fn of(text: &str) -> Self {
+        const SOURCES: [&str; 4] = ["image", "build", "extends", "<<"];
+        let (has_services, is_whole) = match runbook_yaml::from_str::<Yaml>(text) {
+            Ok(document) => {
+                let services = Vec::from_iter(document["services"].as_mapping().into_iter().flatten().map(|it| it.1));
+                (!services.is_empty(), services.iter().all(|it| SOURCES.iter().any(|key| it.get(key).is_some())))
+            }
+            Err(_) => (
+                text.trim_prefix('\u{feff}').lines().any(|line| line.starts_with("services:")),
+                SOURCES.iter().any(|key| text.contains(&format!("{key}:"))),
+            ),
+        };
+        match (has_services, is_whole) {
+            (true, true) => Self::Stack,
+            (true, false) => Self::Overlay,
+            (false, _) => Self::Other,
+        }
+    }
 }
 
 /// Returns the paths that a Compose file names with `include` and `extends`, and with `env_file`.
 fn named_in(path: &str, text: &str) -> [Vec<String>; 2] {
-    let mut document = parse(text);
+    let mut document: Yaml = runbook_yaml::from_str(text).unwrap_or_default();
     let _ = document.apply_merge();
     let services = Vec::from_iter(document["services"].as_mapping().into_iter().flatten().map(|it| it.1));
     let included = items(&document["include"]).into_iter().chain(services.iter().map(|it| &it["extends"]["file"]));
@@ -76,14 +103,12 @@ impl StackFiles {
             }
         }
         for (path, text) in texts.iter().filter(|it| it.0.ends_with("ml")) {
-            let (usual, document) = (default_files(texts, parent(path)), parse(text));
-            let services = Vec::from_iter(document["services"].as_mapping().into_iter().flatten().map(|it| it.1));
-            let is_whole = |it: &&Yaml| ["image", "build", "extends", "<<"].iter().any(|key| it.get(key).is_some());
+            let (usual, kind) = (default_files(texts, parent(path)), Kind::of(text));
             let files = match usual.first() {
                 _ if all.iter().any(|it| !it.records.is_empty() && it.paths.contains(path)) => continue,
                 Some(first) if first == path => Self { is_default: true, ..new(usual) },
-                _ if services.is_empty() || usual.contains(path) => continue,
-                _ if services.iter().all(is_whole) => new(vec![path.clone()]),
+                _ if kind == Kind::Other || usual.contains(path) => continue,
+                _ if kind == Kind::Stack => new(vec![path.clone()]),
                 Some(first) if file_name(path).contains("compose") => new(vec![first.clone(), path.clone()]),
                 _ => continue,
             };

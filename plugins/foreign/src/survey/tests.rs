@@ -87,6 +87,21 @@ fn a_dump_only_goes_before_a_hot_copy_that_is_no_newer() {
 }
 
 #[test]
+fn a_stack_that_cannot_be_read_is_named_whatever_its_file_is_called() {
+    let snapshot = made(27);
+    let named = |texts: &[(&str, &str)], label: &str| {
+        found(&survey(&snapshot, &["/srv/shop/"], texts)).contains(&format!("start@{label}?"))
+    };
+    let too_deep = format!("{SHOP}\nx-deep: {}{}", "[".repeat(500), "]".repeat(500));
+    for text in [format!("{SHOP}\n---\n{SHOP}"), format!("\u{feff}{SHOP}\n]").replace('\n', "\r\n"), too_deep] {
+        assert!(named(&[("/srv/shop/media.yml", &text)], "/srv/shop/media.yml"), "{text}");
+    }
+    let overlay = [("/srv/shop/compose.yaml", SHOP), ("/srv/shop/compose.prod.yaml", "services:\n  web: {ports: [\n")];
+    assert!(named(&overlay, "/srv/shop/compose.prod.yaml"));
+    assert!(!named(&[("/srv/shop/links.yml", "services:\n  - name: {{ name }} here\n")], "/srv/shop/links.yml"));
+}
+
+#[test]
 fn a_dump_that_fits_two_servers_is_asked_about() {
     let snapshot = made(27);
     let texts = [("/srv/a/compose.yaml", SHOP), ("/srv/b/compose.yaml", SHOP)];
