@@ -2,6 +2,10 @@
 //!
 //! etcd's tools show none of that without a running server. All numbers in the file are little-endian.
 
+#![cfg_attr(fuzzing, no_main)]
+
+#[cfg(any(test, fuzzing))]
+mod fuzz;
 mod tree;
 
 use std::collections::BTreeSet;

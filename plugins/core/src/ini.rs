@@ -58,7 +58,7 @@ fn header(line: &str) -> Option<&str> {
 }
 
 /// Returns the text with this setting, or without it. A section and an option may be repeated: the last value counts.
-fn set(text: &str, section: Option<&str>, option: &str, value: Option<&str>) -> String {
+pub(crate) fn set(text: &str, section: Option<&str>, option: &str, value: Option<&str>) -> String {
     let end = if text.contains("\r\n") { "\r\n" } else { "\n" };
     let lines: Vec<&str> = text.split_inclusive('\n').collect();
     let mut current = None;

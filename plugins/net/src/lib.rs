@@ -2,9 +2,12 @@
 //!
 //! What each action takes and may touch stands in `plugin.toml`, what it knows in `README.md`.
 
+#![cfg_attr(fuzzing, no_main)]
+
 mod publish;
 mod static_ip;
 
+#[cfg(not(fuzzing))]
 runbook_sdk::plugin! {
     manifest: "plugin.toml",
     actions: {

@@ -1,6 +1,8 @@
 //! `static-ip`: a machine takes an address, and never loses itself.
 
 mod arping;
+#[cfg(any(test, fuzzing))]
+mod fuzz;
 mod input;
 mod interfaces;
 mod lines;

@@ -3,6 +3,9 @@
 //! The file is a ZIP archive, encrypted with a key that all controllers share. Its last partial block is dropped, which
 //! cuts the end of the archive's directory off. So ZIP libraries refuse it, and the members are read from the front.
 
+#[cfg(any(test, fuzzing))]
+mod fuzz;
+
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read};
 

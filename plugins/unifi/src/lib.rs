@@ -2,6 +2,8 @@
 //!
 //! `plugin.toml` says what each action may touch.
 
+#![cfg_attr(fuzzing, no_main)]
+
 mod archive;
 mod backup;
 mod controller;
@@ -18,6 +20,7 @@ mod save;
 mod tests;
 mod version;
 
+#[cfg(not(fuzzing))]
 runbook_sdk::plugin! {
     manifest: "plugin.toml",
     actions: {

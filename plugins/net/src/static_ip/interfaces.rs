@@ -74,7 +74,7 @@ impl Interfaces {
     fn stanzas(&self, interface: &str) -> Vec<Stanza<'_>> {
         let mut found = Vec::new();
         for (path, text) in &self.files {
-            let lines: Vec<&str> = text.lines().collect();
+            let lines: Vec<&str> = text.lines().map(|line| line.trim_end_matches('\r')).collect();
             for (start, line) in lines.iter().enumerate() {
                 let words: Vec<&str> = line.split_whitespace().collect();
                 let &["iface", name, "inet", method, ..] = words.as_slice() else { continue };
