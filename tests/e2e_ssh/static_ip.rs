@@ -279,10 +279,13 @@ fn a_controller_that_dies_before_or_after_the_change_goes_on_with_it() {
 fn a_primary_address_ends_a_lease_and_what_takes_it_back_asks_for_one_again() {
     let (lab, env) = house_of(Renderer::Dhcp, &[1], "with.mode = \"primary\"\nwith.window = \"60s\"", AFTER);
     let before = files(&lab);
+    lab.host("h1").machine().put("/usr/local/sbin/netplan", LOSSY_NETPLAN, 0o755);
     let running = env.start(&["exec", "x.toml"]);
     wait_until("it moves", SOON, || has(&lab) == [50]);
     running.signal(Signal::KILL);
     drop(running);
+    wait_until("networkd is stuck", SOON, || lab.host("h1").run(&["rm", "/run/lost-leases"]).status.success());
+    assert!(lab.host("h1").run(&["rm", "/usr/local/sbin/netplan"]).status.success());
     until_it_has(&lab, &[1]);
     wait_until("its files are as before", SOON, || files(&lab) == before);
     env.run(&["resume"]).ok();
@@ -295,19 +298,27 @@ fn a_primary_address_ends_a_lease_and_what_takes_it_back_asks_for_one_again() {
     assert_eq!(files(&lab), before);
 }
 
-/// Leaves the interface without the lease that networkd has just acquired, as a race in `netplan apply` sometimes does.
+/// Makes networkd lose the race of `netplan apply`: it's reconfigured while it has a lease, but hasn't added the address.
+/// With `SendDecline`, that moment lasts some seconds.
 const LOSSY_NETPLAN: &str = r#"#!/bin/sh
 /usr/sbin/netplan "$@" || exit
 [ "$1" = apply ] && grep -q '^DHCP=' /run/systemd/network/*.network || exit 0
-sleep 2
-until ip -4 -o addr show dev eth0 | grep -qw dynamic; do sleep 0.2; done
-echo 1 > /proc/sys/net/ipv4/conf/eth0/promote_secondaries
-ip -4 addr flush dev eth0 dynamic
+umask 022
+more=/run/systemd/network/10-netplan-eth0.network.d
+until networkctl status eth0 --json=short | grep -q '"tentative"[^}]*"requesting,removing"'; do
+  mkdir $more
+  printf '[DHCPv4]\nSendDecline=yes\n' > $more/slow.conf
+  networkctl reload
+  sleep 2
+  rm -r $more
+  networkctl reload
+  sleep 1
+done
 echo lost >> /run/lost-leases
 "#;
 
 #[test]
-fn a_lease_that_networkd_loses_is_asked_for_again() {
+fn a_lease_that_networkd_loses_comes_back() {
     let (lab, env) = house_of(Renderer::Dhcp, &[1], "with.window = \"60s\"", "");
     lab.host("h1").machine().put("/usr/local/sbin/netplan", LOSSY_NETPLAN, 0o755);
     let out = env.run(&["exec", "x.toml"]).ok();
@@ -318,19 +329,7 @@ fn a_lease_that_networkd_loses_is_asked_for_again() {
     assert_eq!(lab.host("h1").run(&["cat", "/run/lost-leases"]).stdout, b"lost\nlost\n");
 }
 
-const NO_LEASE: &str = "has no address from DHCP";
-
-#[test]
-fn without_a_dhcp_server_the_address_is_taken_and_each_run_warns() {
-    let (mut lab, env) = house_of(Renderer::Dhcp, &[1, 50], "with.window = \"60s\"", "");
-    lab.stop_dhcp();
-    for counts in ["1 changed, 0 unchanged", "0 changed, 1 unchanged"] {
-        let last = format!("succeeded: 1 steps, {counts}, 0 skipped, 0 failed");
-        let out = env.run(&["exec", "x.toml"]).ok().last_line(&last);
-        assert_eq!(out.stderr.matches(NO_LEASE).count(), 1, "{out}");
-        assert_eq!(has(&lab), [50]);
-    }
-}
+pub(crate) const NO_LEASE: &str = "has no address from DHCP";
 
 /// What the profile of NetworkManager says: method, addresses, gateway, name servers.
 fn profile(lab: &SshLab) -> String {

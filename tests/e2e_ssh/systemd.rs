@@ -6,7 +6,7 @@ use std::time::Duration;
 use runbook_tests::{Renderer, SshLab, System, TestEnv, wait_until};
 use rustix::process::Signal;
 
-use crate::static_ip::{AFTER, files, has, until_it_has, write};
+use crate::static_ip::{AFTER, NO_LEASE, files, has, until_it_has, write};
 
 /// Generous: what it bounds is a machine that never comes back.
 const SOON: Duration = Duration::from_secs(240);
@@ -103,4 +103,20 @@ fn a_reboot_in_the_window_takes_it_back() {
     assert_tidy(&lab);
     env.run(&["resume"]).ok();
     assert_eq!(has(&lab), [50]);
+}
+
+#[test]
+fn without_a_dhcp_server_the_address_is_taken_and_each_run_warns() {
+    let (mut lab, env) = house(Renderer::Dhcp, "");
+    write(&lab, &env, &[1, 50], "", "");
+    lab.stop_dhcp();
+    let networkd = || systemctl(&lab, &["show", "--property=InvocationID", "systemd-networkd.service"]);
+    let first = networkd();
+    for counts in ["1 changed, 0 unchanged", "0 changed, 1 unchanged"] {
+        let last = format!("succeeded: 1 steps, {counts}, 0 skipped, 0 failed");
+        let out = env.run(&["exec", "x.toml"]).ok().last_line(&last);
+        assert_eq!(out.stderr.matches(NO_LEASE).count(), 1, "{out}");
+        assert_eq!(has(&lab), [50]);
+    }
+    assert_ne!(networkd(), first, "it was restarted");
 }

@@ -4,7 +4,7 @@
 #   file PATH MODE FILE   PATH has the content of FILE
 #   gone PATH             nothing is there
 #   netplan               its files come into force
-#   lease                 networkd is asked again while the interface has no lease
+#   lease                 networkd is restarted if the interface gets no lease
 #   profile UUID METHOD ADDRESSES GATEWAY DNS   the profile of NetworkManager says so, and comes into force
 #   down                  ifupdown takes the interface down, where it cannot change it as it is
 #   up                    ifupdown brings it up as its files say
@@ -41,12 +41,13 @@ has() {
     sleep 1
   done
 }
-# networkd can lose the address of a lease that arrives during `netplan apply`. A DHCP server that is down is no failure.
+# If a lease arrives during `netplan apply`, networkd can wait forever for the removal of an address that it hasn't added yet.
+# `networkctl reconfigure` doesn't end that. A DHCP server that is down is no failure.
 lease() {
   for n in $(seq 15); do
     sleep 1
     if ip -4 -o addr show dev "$i" | grep -qw dynamic; then return; fi
-    case $n in 5 | 10) networkctl reconfigure "$i" ;; esac
+    [ "$n" != 5 ] || systemctl try-restart systemd-networkd.service
   done
 }
 drop() {
