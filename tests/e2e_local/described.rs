@@ -248,6 +248,14 @@ fn a_former_name_runs_with_its_own_defaults_and_is_explained() {
 }
 
 #[test]
+fn a_replaced_action_is_not_listed_and_names_its_successor() {
+    let env = TestEnv::new();
+    with_keeper(&env, "keeper_old", &save(&env, "keeper/dump"));
+    env.run(&["explain", "keeper", "x.toml"]).ok().stdout_has("keeper/dump").nowhere("keeper/note");
+    env.run(&["explain", "keeper/note", "x.toml"]).ok().stdout_has("New ones use `core/receipt`");
+}
+
+#[test]
 fn a_run_is_resumed_after_its_action_was_merged_into_another() {
     let env = TestEnv::new();
     let with = format!("with.argv = [\"test\", \"-e\", \"{}\"]", env.work().join("go").display());

@@ -77,7 +77,6 @@ fn an_action_is_found_by_its_own_name() {
         .ok()
         .stdout_has("uses = \"system/ssh-key\"")
         .stdout_has("undo\n  Restores the earlier file.");
-    env.run(&["explain"]).ok().stdout_has("core/copy").stdout_has("system/user").nowhere("compose/names");
-    env.run(&["explain", "compose/names"]).ok().stdout_has("New ones use `compose/restore`");
+    env.run(&["explain"]).ok().stdout_has("core/copy").stdout_has("system/user");
     env.run(&["explain", "core/cpoy"]).code(2).stderr_has("did you mean `core/copy`?");
 }

@@ -396,16 +396,6 @@ load_postgres() (
   echo analyze | postgres_sql "$name" > /dev/null 2>&1 || :
 )
 
-# Drops a database of a new server, if its image has made tables in it: CONTAINER NAME
-clear_postgres() (
-  container=$1
-  postgres_sql "$2" <<'SQL' | postgres_sql template1
-select format('drop database %I', current_database())
-  || case when current_setting('server_version_num')::int >= 130000 then ' with (force)' else '' end
-where exists (select from pg_tables where schemaname not in ('pg_catalog', 'information_schema'));
-SQL
-)
-
 # Drops the database `$name`, and creates it empty, with its saved owner, grants and settings, and a locale: saved | default
 postgres_recreate() (
   IFS='	' read -r owner encoding collate ctype < "$folder/about"

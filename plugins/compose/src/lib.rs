@@ -23,8 +23,6 @@ mod going_back;
 mod health;
 mod host;
 mod jobs;
-mod look;
-mod names;
 mod ports;
 mod prepare;
 mod project;
@@ -33,7 +31,6 @@ mod prune;
 mod repository;
 mod restore;
 mod save;
-mod servers;
 mod stack;
 mod survey;
 mod up;
@@ -55,8 +52,5 @@ runbook_sdk::plugin! {
         "restore-path" => going_back::path::converge;
         "prove" => prove::converge;
         "prune" => prune::converge;
-        "look" => look::converge;
-        "databases" => servers::converge;
-        "names" => names::converge;
     }
 }

@@ -103,7 +103,6 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Saved> {
     let (except, exclude, earlier) = (&wanted.except, &wanted.exclude, last.as_ref().map(|(catalog, _)| catalog));
     let (pauses, saved_images) = lasting_answers(&wanted, earlier, backups(&snapshots, name).next().is_none());
     let wishes = Wishes {
-        only: None,
         except,
         exclude,
         accept: &wanted.answers.accept,

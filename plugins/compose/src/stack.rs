@@ -22,8 +22,6 @@ pub(crate) struct Start<'a> {
     pub(crate) check: Option<DataCheck<'a>>,
     pub(crate) wait: Option<Period>,
     pub(crate) steady: Period,
-    /// Further facets that change with the containers.
-    pub(crate) alters: Vec<String>,
 }
 
 /// The exceptions from the rule that nothing may be missing.
@@ -252,8 +250,7 @@ impl<'a> Stack<'a> {
         let change = self.site.long_change(format!("start {what} of {folder}"), kit::DOCKER, &[up])?;
         let change = change.undo(undo, Job::new("look_other_services").arg(name).args(&before))?.with(|change| {
             // Services that run may be replaced.
-            let change =
-                change.alters(before.is_empty().then_some("quorum:up")).alters(&start.alters).alters([self.facet()]);
+            let change = change.alters(before.is_empty().then_some("quorum:up")).alters([self.facet()]);
             let change = if before.is_empty() { change } else { change.undo_loses("containers that were replaced") };
             if start.pull || start.build { change.repeats() } else { change }
         });

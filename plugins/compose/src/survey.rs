@@ -36,8 +36,6 @@ pub(crate) enum Way {
 /// The user's choice of what is saved.
 #[derive(Default)]
 pub(crate) struct Wishes<'a> {
-    /// Only the stack in this folder.
-    pub(crate) only: Option<&'a str>,
     /// The names of stacks and containers to leave out.
     pub(crate) except: &'a [String],
     /// Paths, volumes and patterns to leave out.
@@ -89,8 +87,6 @@ pub(crate) struct Picture {
     pub(crate) writers: BTreeMap<String, Writer>,
     /// The longest pause, in seconds.
     pub(crate) pause_limit: u64,
-    /// The stacks whose files Compose can't read, with the reason.
-    pub(crate) unreadable: BTreeMap<String, String>,
     /// The folders with many files, each with its size of last night, which stands in until it's measured.
     estimates: BTreeMap<String, u64>,
     pub(crate) warnings: Vec<String>,

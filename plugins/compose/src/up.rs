@@ -110,7 +110,6 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Started> {
         check: wanted.check_data.then_some(DataCheck { new_volumes: &wanted.new_volumes, unset: &wanted.unset }),
         wait: wanted.wait.or(wanted.check_health.then_some(wanted.timeout)),
         steady: wanted.steady,
-        alters: Vec::new(),
     };
     let running = stack.start(&start)?.into_iter().filter(Container::is_running);
     Ok(Started { containers: running.map(|container| (container.service, container.name)).collect() })

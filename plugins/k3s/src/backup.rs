@@ -1,4 +1,4 @@
-//! `backup`: finds the newest backup that can be restored, and decides whether the server needs it.
+//! Finds the newest backup that can be restored, and decides whether the server needs it.
 //!
 //! The certificates of a cluster are in its datastore, encrypted with the token. k3s notices a wrong token only after the
 //! old data are gone, so it's checked here: the key of the certificates has the token's digest in its name.
@@ -7,52 +7,18 @@ use runbook_sdk::prelude::*;
 
 use crate::facts::{Backup, BackupFile, Datastore, Server, Snapshot, release};
 
-/// The `with` of the step.
-#[derive(Input)]
+/// What the user has asked `inspect` for.
 pub(crate) struct Wanted {
-    /// Folder with the backup: a file `token`, and a snapshot of etcd, `state.db` or a dump of the database. It can also be a copy of k3s' own
-    /// folder `server`.
+    /// The folder with the backup.
     pub(crate) path: TargetPath,
     /// k3s' data folder on the server.
-    #[input(default = "/var/lib/rancher/k3s")]
     pub(crate) data: TargetPath,
     /// The machine is an agent, and should become the server.
-    #[input(default = false)]
     pub(crate) promote: bool,
     /// Restores the backup even if the server works.
-    #[input(default = false)]
     pub(crate) replace: bool,
     /// Restores the backup even if it was made with another version of k3s.
-    #[input(default = false)]
     pub(crate) any_version: bool,
-}
-
-/// The outputs of the step.
-#[derive(Debug, PartialEq, Eq, Output)]
-pub(crate) struct Judged {
-    /// True if the server needs the backup.
-    due: bool,
-    /// The kind of datastore that has the cluster's objects.
-    datastore: Datastore,
-    /// Name of the file with these objects. Empty if they're in an external database, and the backup has no dump of it.
-    file: String,
-    /// All files to copy to the server, including the token and the settings.
-    pub(crate) files: Vec<String>,
-    /// Version of k3s to install. Empty if unknown.
-    version: String,
-    /// A text that identifies this backup. Write it into `server/restored` in k3s' data folder after restoring the backup.
-    mark: String,
-    /// All of this as a text for people.
-    summary: String,
-}
-
-/// Says who reads the chosen file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reader {
-    /// `k3s/prepare` unpacks it first.
-    Unpacking,
-    /// It goes to k3s or the database as it is.
-    Direct,
 }
 
 /// The decision about a backup and a server.
@@ -82,30 +48,9 @@ impl Judgement<'_> {
             warn!("{line}");
         }
     }
-
-    pub(crate) fn outputs(self, backup: &Backup) -> Judged {
-        let data = self.snapshot.into_iter().flat_map(|snapshot| [&snapshot.file].into_iter().chain(&snapshot.wal));
-        Judged {
-            due: self.due,
-            datastore: self.datastore(),
-            file: self.snapshot.map(|snapshot| snapshot.file.name().to_owned()).unwrap_or_default(),
-            files: [self.token].into_iter().chain(&backup.settings).chain(data).map(|file| file.path.clone()).collect(),
-            version: self.version,
-            mark: self.mark,
-            summary: self.notes.join("\n"),
-        }
-    }
 }
 
-pub(crate) fn converge(wanted: Wanted) -> Result<Judged> {
-    let backup = Backup::of(&Machine::target("backup")?, &wanted.path)?;
-    let server = Server::of(&Machine::target("server")?, &wanted.data)?;
-    let judgement = judge(&backup, &server, &wanted, Reader::Direct)?;
-    judgement.announce();
-    Ok(judgement.outputs(&backup))
-}
-
-pub(crate) fn judge<'a>(backup: &'a Backup, server: &Server, wanted: &Wanted, reader: Reader) -> Result<Judgement<'a>> {
+pub(crate) fn judge<'a>(backup: &'a Backup, server: &Server, wanted: &Wanted) -> Result<Judgement<'a>> {
     let name = &server.name;
     if server.is_agent && !wanted.promote {
         conflict!("{name} is an agent of another server. If that one is dead, `k3s-promote` makes this one the server");
@@ -117,7 +62,7 @@ pub(crate) fn judge<'a>(backup: &'a Backup, server: &Server, wanted: &Wanted, re
             backup.place
         );
     };
-    let (snapshot, mut notes) = choose(backup, reader)?;
+    let (snapshot, mut notes) = choose(backup)?;
     let mark = match snapshot {
         Some(snapshot) => {
             notes.extend(describe(snapshot, name));
@@ -221,9 +166,9 @@ fn describe(snapshot: &Snapshot, server: &str) -> Vec<String> {
 }
 
 /// Returns the newest file that can be restored, and what is wrong with those that were passed over.
-fn choose(backup: &Backup, reader: Reader) -> Result<(Option<&Snapshot>, Vec<String>)> {
+fn choose(backup: &Backup) -> Result<(Option<&Snapshot>, Vec<String>)> {
     let mut notes: Vec<String> = backup.unreadable.iter().map(|name| format!("{name} can't be read")).collect();
-    let flaw = |snapshot: &Snapshot| flaw(snapshot, &backup.endpoint, reader);
+    let flaw = |snapshot: &Snapshot| flaw(snapshot, &backup.endpoint);
     // A job that saves a lost datastore writes a file that is whole, and empty.
     let has_cluster = backup.snapshots.iter().any(|snapshot| snapshot.fits == Some(true) && flaw(snapshot).is_none());
     for snapshot in &backup.snapshots {
@@ -242,16 +187,8 @@ fn choose(backup: &Backup, reader: Reader) -> Result<(Option<&Snapshot>, Vec<Str
     fail!("nothing in {} can be restored: {}", backup.place, notes.join("; "))
 }
 
-fn flaw(snapshot: &Snapshot, endpoint: &str, reader: Reader) -> Option<String> {
-    let (is_gz, is_zip) = (snapshot.file.path.ends_with(".gz"), snapshot.file.path.ends_with(".zip"));
-    let needs_unpacking = match snapshot.datastore {
-        Datastore::Sqlite => is_gz || is_zip,
-        Datastore::Etcd => is_gz,
-        Datastore::External => is_zip,
-    };
-    Some(if needs_unpacking && reader == Reader::Direct {
-        "is packed: unpack it first, with `gunzip` or `unzip`".to_owned()
-    } else if !snapshot.is_whole {
+fn flaw(snapshot: &Snapshot, endpoint: &str) -> Option<String> {
+    Some(if !snapshot.is_whole {
         "is damaged".to_owned()
     } else if snapshot.fits == Some(false) {
         "was made with another token".to_owned()

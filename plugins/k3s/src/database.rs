@@ -1,25 +1,8 @@
-//! `database`: loads a dump into the database of k3s, unless that still has a cluster's data, which are newer.
+//! Loads a dump into the database of k3s, unless that still has a cluster's data, which are newer.
 
 use runbook_sdk::prelude::*;
 
-/// The `with` of the step.
-#[derive(Input)]
-pub(crate) struct Wanted {
-    /// Dump made by `pg_dump` or `mysqldump`. It may end in `.gz`.
-    path: TargetPath,
-    /// Settings file of k3s, whose `datastore-endpoint` has the address of the database.
-    #[input(default = "/etc/rancher/k3s/config.yaml")]
-    config: TargetPath,
-    /// Replaces the data in the database, and keeps the old ones under this name: a schema in PostgreSQL, a table in MySQL.
-    #[input(pattern = "^[A-Za-z0-9_-]*$")]
-    aside: Option<String>,
-}
-
 const DATABASE: &str = include_str!("../scripts/database.sh");
-
-pub(crate) fn converge(Wanted { path, config, aside }: Wanted) -> Result<()> {
-    load(&Machine::target("host")?, &config, &path, &aside.unwrap_or_default())
-}
 
 /// Loads a dump into the database that a file of settings names. Unless `aside` is empty, it replaces the data there.
 pub(crate) fn load(machine: &Machine, settings: &str, dump: &str, aside: &str) -> Result<()> {

@@ -1,8 +1,8 @@
-//! `inspect`: chooses the backup as `backup` does, refuses what would stop its restore halfway, and explains the rest.
+//! `inspect`: chooses the backup, refuses what would stop its restore halfway, and explains the rest.
 
 use runbook_sdk::prelude::*;
 
-use crate::backup::{self, Judgement, Reader, judge};
+use crate::backup::{self, Judgement, judge};
 use crate::facts::{Backup, Datastore, Server};
 use crate::plan::{Plan, PlannedFile};
 
@@ -50,7 +50,7 @@ pub(crate) fn converge(Wanted { path, data, old, replace, any_version }: Wanted)
     let wanted = backup::Wanted { path, data, promote: old.is_some(), replace, any_version };
     let (machine, holder) = (Machine::target("server")?, Machine::target("backup")?);
     let (backup, server) = (Backup::of(&holder, &wanted.path)?, Server::of(&machine, &wanted.data)?);
-    let mut judgement = judge(&backup, &server, &wanted, Reader::Unpacking)?;
+    let mut judgement = judge(&backup, &server, &wanted)?;
     let plan = plan(&judgement, &backup, &server, &wanted);
     if judgement.due {
         if !replace {

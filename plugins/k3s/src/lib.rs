@@ -1,7 +1,7 @@
 //! The `k3s` plugin: finds the backup that brings a server back, restores it, and proves the result.
 //!
-//! `facts` has what the hosts report, and `plan` what the actions of a recovery hand to each other. The other modules are
-//! actions; `plugin.toml` says what each may touch.
+//! `facts` has what the hosts report, and `plan` what the actions of a recovery hand to each other. `backup` chooses
+//! the backup, and `database` loads a dump. The other modules are actions; `plugin.toml` says what each may touch.
 
 mod backup;
 mod database;
@@ -25,7 +25,5 @@ runbook_sdk::plugin! {
         "restore" => restore::converge;
         "prove" => prove::converge;
         "take-over" => take_over::converge;
-        "backup" => backup::converge;
-        "database" => database::converge;
     }
 }

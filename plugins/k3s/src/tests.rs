@@ -6,7 +6,7 @@ use std::process::Command;
 use runbook_sdk::fake::{self, World};
 use runbook_sdk::prelude::*;
 
-use crate::backup::{Reader, Wanted, judge};
+use crate::backup::{Wanted, judge};
 use crate::facts::{BACKUP, Backup, SERVER, Server};
 use crate::inspect::{explain, other_servers, plan, require_means, require_silence};
 use crate::prepare::{DATA, STAGE};
@@ -35,8 +35,8 @@ fn wanted(replace: bool) -> Wanted {
 }
 
 /// Returns the name of the chosen file with the notes, or the refusal.
-fn chosen(facts: &[&str], reader: Reader) -> String {
-    match judge(&backup(facts), &server(&[]), &wanted(false), reader) {
+fn chosen(facts: &[&str]) -> String {
+    match judge(&backup(facts), &server(&[]), &wanted(false)) {
         Ok(it) => format!("[{}] {}", it.snapshot.map_or("", |one| one.file.name()), it.notes.join("; ")),
         Err(error) => error.message().to_owned(),
     }
@@ -62,18 +62,16 @@ fn the_newest_file_that_can_be_restored_is_chosen_and_the_others_are_named() {
         (&[NEW], "there is no token in /b on nas"),
         (&[TOKEN], "no snapshot"),
     ] {
-        assert_has(&chosen(facts, Reader::Unpacking), told);
+        assert_has(&chosen(facts), told);
     }
-    assert_has(&chosen(&[TOKEN, &NEW.replace("/new", "/new.gz")], Reader::Direct), "UTC is packed");
     assert!(Backup::parse(String::new(), "data\tetcd\t/b/new\t10\t\t").is_err(), "no time isn't 1970");
 }
 
 #[test]
 fn a_server_that_works_is_left_alone() {
     let backup = backup(&[TOKEN, NEW]);
-    let due = |facts: &[&str], replace: bool| {
-        judge(&backup, &server(facts), &wanted(replace), Reader::Unpacking).map(|judgement| judgement.due)
-    };
+    let due =
+        |facts: &[&str], replace: bool| judge(&backup, &server(facts), &wanted(replace)).map(|judgement| judgement.due);
     assert_eq!(due(&[], false), Ok(true));
     assert_eq!(due(&["ready", "cluster|abc"], false), Ok(false));
     assert_eq!(due(&["ready", "cluster|abc"], true), Ok(true));
@@ -97,7 +95,7 @@ fn a_server_that_works_is_left_alone() {
 fn obstacles_are_refused_before_anything_stops() {
     let refusal = |of_backup: &[&str], of_server: &[&str]| {
         let (backup, server, wanted) = (backup(of_backup), server(of_server), wanted(false));
-        let judgement = judge(&backup, &server, &wanted, Reader::Unpacking).unwrap();
+        let judgement = judge(&backup, &server, &wanted).unwrap();
         let result = require_means(&plan(&judgement, &backup, &server, &wanted), &backup, &server, "/data");
         result.map_or_else(|error| error.message().to_owned(), |()| "none".to_owned())
     };
@@ -125,7 +123,7 @@ fn other_servers_are_asked_but_not_this_one() {
     let urls = |members: &str, promote: bool| {
         let backup = backup(&[TOKEN, "server|https://n1:6443", NEW, members]);
         let server = server(&["address|192.0.2.1", "server|https://[2001:db8::9]:6443"]);
-        let judgement = judge(&backup, &server, &wanted(false), Reader::Unpacking).unwrap();
+        let judgement = judge(&backup, &server, &wanted(false)).unwrap();
         other_servers(&judgement, &backup, &server, promote)
     };
     let two = "member|192.0.2.1\nmember|192.0.2.2";
@@ -149,7 +147,7 @@ fn the_question_says_what_is_wrong_and_what_is_lost() {
     let server = server(&["agent", "agent-option|--server", "agent-option|--node-ip"]);
     let wanted = Wanted { promote: true, ..wanted(false) };
     let explained = |old: &str| {
-        let mut judgement = judge(&backup, &server, &wanted, Reader::Unpacking).unwrap();
+        let mut judgement = judge(&backup, &server, &wanted).unwrap();
         explain(&mut judgement, &server, &wanted, Some(old)).map(|()| judgement.notes.join("\n"))
     };
     let text = explained("hassio").unwrap();
@@ -248,8 +246,11 @@ fn the_script_finds_token_members_and_wal_behind_zero_bytes() {
     assert!(!etcd.is_whole);
     sqlite.is_whole = true;
     assert_eq!((backup.cluster.as_str(), &backup.unreadable[..]), ("cc", &["snapshot-1000000001.zip".to_owned()][..]));
-    let files = judge(&backup, &server(&[]), &wanted(false), Reader::Direct).unwrap().outputs(&backup).files;
-    assert!(files[2].ends_with("/state.db-wal"), "{files:?}");
+    let server = server(&[]);
+    let wanted = wanted(false);
+    let judgement = judge(&backup, &server, &wanted).unwrap();
+    let files = plan(&judgement, &backup, &server, &wanted).files;
+    assert!(files[2].name == "data-wal" && files[2].path.ends_with("/state.db-wal"), "{files:?}");
 }
 
 #[test]

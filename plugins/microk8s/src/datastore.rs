@@ -3,7 +3,6 @@
 //! `facts` has what a node reports, `founding` and `history` piece its log together, `survey` compares the nodes, and `loss` says what the
 //! chosen data lack. The other modules are actions.
 
-pub(crate) mod compare;
 pub(crate) mod diagnose;
 mod facts;
 mod founding;

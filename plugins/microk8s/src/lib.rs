@@ -23,7 +23,6 @@ runbook_sdk::plugin! {
         "prove-cluster" => cluster::prove::converge;
         "check-upgrade" => node::check_upgrade;
         "addon" => addon::converge;
-        "datastore" => datastore::compare::converge;
         "diagnose" => datastore::diagnose::converge;
         "keep" => datastore::service::keep;
         "rebuild" => datastore::rebuild::converge;

@@ -1,4 +1,4 @@
-//! Reads the backups that `compose/look` and `backup/save` make: a snapshot for each stack, and one with a list of them.
+//! Reads the backups of the first compose-save: a snapshot for each stack, and one with a list of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -46,15 +46,14 @@ impl Survey<'_> {
             .filter(|it| is_own(it) || it.matches('/').count() == 1 && !paths::is_system(it));
         let searched: BTreeSet<String> = parents.chain(USUAL_FOLDERS.map(str::to_owned)).collect();
         let searched = searched.iter().filter(|folder| self.mounts.share_of(folder).is_none());
-        jobs.extend(self.wishes.only.is_none().then(|| Job::new("look_for_compose_files").args(searched)));
+        jobs.push(Job::new("look_for_compose_files").args(searched));
         let mut results = self.site.look(kit::DOCKER, &jobs)?;
         let found = results.split_off(projects.len()).pop().map(|ended| ended.ok()).transpose()?.unwrap_or_default();
 
         let mut hashes: BTreeMap<&str, Hashes> = BTreeMap::new();
         for (project, ended) in projects.iter().zip(results) {
-            match Hashes::read(ended) {
-                Ok(read) => drop(hashes.insert(&project.name, read)),
-                Err(error) => drop(self.picture.unreadable.insert(project.name.clone(), error.message().to_owned())),
+            if let Ok(read) = Hashes::read(ended) {
+                hashes.insert(&project.name, read);
             }
         }
         let differs =
@@ -108,8 +107,7 @@ impl Survey<'_> {
                 .collect();
         // A file below a stack's folder is a part of that stack.
         let is_taken = |folder: &str| taken.iter().any(|it| it == folder || is_own(it) && is_in(folder, it));
-        let only = self.wishes.only.filter(|_| self.picture.catalog.stacks.is_empty()).map(str::to_owned);
-        let unknown = found.into_iter().filter(|folder| !is_taken(folder)).chain(only);
+        let unknown = found.into_iter().filter(|folder| !is_taken(folder));
         let projects: Vec<Project> =
             known.iter().cloned().chain(unknown.map(|folder| Project { folder, ..Project::default() })).collect();
 
@@ -131,7 +129,7 @@ impl Survey<'_> {
                 continue;
             }
             // People keep the sources of other projects in their homes.
-            if is_in_a_home && !(is_known || has_volumes || is_beside_others || self.wishes.only.is_some()) {
+            if is_in_a_home && !(is_known || has_volumes || is_beside_others) {
                 self.leave_out(
                     &project.folder,
                     "a Compose project in a home, without containers or volumes",
@@ -168,7 +166,6 @@ impl Survey<'_> {
             Err(error) => {
                 let why = format!("it's down, and Compose can't read its files: {}", error.message());
                 self.leave_out(format!("mounts of {name} outside of its folder"), why, &[name.clone()].into());
-                self.picture.unreadable.insert(name.clone(), error.message().to_owned());
             }
         }
         self.picture.catalog.stacks.push(Stack {

@@ -68,8 +68,7 @@ impl Survey<'_> {
             stacks.extend(self.down_volumes.get(&volume.name).into_iter().flatten().cloned());
             stacks.extend(volume.project().filter(|it| self.picture.catalog.stack(it).is_some()).map(str::to_owned));
             let is_excepted = |name: &str| self.wishes.except.iter().any(|it| it == name);
-            let is_of_others =
-                !users.is_empty() || volume.project().is_some_and(is_excepted) || self.wishes.only.is_some();
+            let is_of_others = !users.is_empty() || volume.project().is_some_and(is_excepted);
             if stacks.is_empty() && is_of_others {
                 continue;
             }

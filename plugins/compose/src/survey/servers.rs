@@ -46,7 +46,7 @@ impl Survey<'_> {
                 || with_programs.contains(&container.id);
             let Some(stack) = self.stack_of.get(name).cloned() else {
                 // Another stack may mount a folder above its files.
-                if has_database && self.wishes.only.is_none() {
+                if has_database {
                     self.excepted.extend(self.written_by(container));
                 }
                 continue;

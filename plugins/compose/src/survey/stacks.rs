@@ -22,9 +22,6 @@ impl Survey<'_> {
             groups.entry(stack_of(docker, container)).or_default().push(container);
         }
         for (name, containers) in groups {
-            if self.wishes.only.is_some_and(|folder| !containers.iter().any(|it| it.folder == folder)) {
-                continue;
-            }
             if self.wishes.except.contains(&name) {
                 self.leave_out(format!("the stack {name}"), crate::catalog::EXCEPTED, &BTreeSet::new());
                 continue;

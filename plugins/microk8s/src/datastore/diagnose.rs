@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use runbook_sdk::prelude::*;
 
 use super::facts::{Facts, Member, Role, ip_of};
-use super::history::{History, Reach};
+use super::history::History;
 use super::integrity::Integrity;
 use super::loss::Loss;
 use super::survey::{LET_IT_JOIN, LOCALHOST, Node, Survey, read_all};
@@ -97,7 +97,7 @@ pub(crate) fn converge(wanted: Wanted) -> Result<Diagnosis> {
         false => from_backup(&facts, &wanted.addresses)?,
     };
     if wanted.backup.is_empty() && wanted.saved_entry > 0 {
-        refuse_behind_backup(&Survey::new(&facts, Reach::Everything)?, &diagnosis.plan, wanted.saved_entry)?;
+        refuse_behind_backup(&Survey::new(&facts)?, &diagnosis.plan, wanted.saved_entry)?;
     }
     diagnosis.summary.lines().for_each(|line| warn!("{line}"));
     Ok(diagnosis)
@@ -111,7 +111,7 @@ pub(super) fn diagnose(
     addresses: &[String],
     check: impl FnOnce(&str) -> Result<Integrity>,
 ) -> Result<Diagnosis> {
-    let survey = Survey::new(facts, Reach::Everything)?;
+    let survey = Survey::new(facts)?;
     let having = |wanted: Status| -> BTreeSet<&str> {
         facts.iter().zip(states).filter(|(_, state)| **state == wanted).map(|(one, _)| one.node.as_str()).collect()
     };
@@ -164,7 +164,7 @@ fn refuse_behind_backup(survey: &Survey<'_>, plan: &Plan, saved: u64) -> Result<
 
 /// Plans to give all nodes the data of a backup, which the facts have in place of their own.
 fn from_backup(facts: &[Facts], addresses: &[String]) -> Result<Diagnosis> {
-    let survey = Survey::new(facts, Reach::Everything)?;
+    let survey = Survey::new(facts)?;
     let source = survey.longest()?;
     let known = survey.with_hosts(source.members_in(&source.data));
     let members = present_members(&survey, &known, addresses)?;

@@ -5,7 +5,7 @@ use runbook_sdk::run::{Probe, wait_until};
 
 use super::diagnose::Plan;
 use super::facts::Facts;
-use super::history::{Positions, Reach};
+use super::history::Positions;
 use super::integrity::Integrity;
 use super::survey::Node;
 use crate::nodes::{SERVICE, Status, status};
@@ -56,7 +56,7 @@ pub(super) fn require_data(facts: &Facts, plan: &Plan) -> Result<()> {
     if let Some(file) = facts.folder.segments.iter().find(|one| one.set_aside_at().is_some()) {
         fail!("dqlite has set {} aside on {name}, so it has started with less data. Check the disk", file.name);
     }
-    let data = Node::new(facts, &Positions::new(), Reach::Loadable).loadable;
+    let data = Node::new(facts, &Positions::new()).loadable;
     let is_same =
         plan.last_mark.is_empty() || data.at(plan.last_index).is_none_or(|entry| entry.mark == plan.last_mark);
     ensure!(

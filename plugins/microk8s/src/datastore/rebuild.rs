@@ -6,7 +6,6 @@ use runbook_sdk::prelude::*;
 
 use super::diagnose::Plan;
 use super::facts::{Facts, Member, Role, python};
-use super::history::Reach;
 use super::loss::Loss;
 use super::service::{folder, has_archive};
 use super::survey::{Survey, read_all};
@@ -127,7 +126,7 @@ fn is_replaced<'a>(machine: &'a Machine, path: &str, copy: &str) -> Cmd<'a> {
 
 /// Judges the data once more, since nodes may have written between the question and their stop.
 pub(super) fn recipe(facts: &[Facts], plan: &Plan) -> Result<Recipe> {
-    let survey = Survey::new(facts, Reach::Everything)?;
+    let survey = Survey::new(facts)?;
     let Some(mut source) = survey.node(&plan.source) else {
         invalid!("plan: {} isn't a control-plane node", plan.source)
     };

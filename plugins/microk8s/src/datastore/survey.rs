@@ -45,9 +45,9 @@ pub(super) struct Node<'a> {
 }
 
 impl<'a> Node<'a> {
-    pub(super) fn new(facts: &'a Facts, elsewhere: &Positions<'_>, reach: Reach) -> Self {
+    pub(super) fn new(facts: &'a Facts, elsewhere: &Positions<'_>) -> Self {
         let runs = runs(&facts.folder, elsewhere);
-        let data = History::best(&facts.folder, &runs, reach);
+        let data = History::best(&facts.folder, &runs, Reach::Everything);
         let loadable = History::best(&facts.folder, &runs, Reach::Loadable);
         let mut node = Self { facts, runs, data, loadable, problems: Vec::new() };
         node.problems = [node.problems_of_log(), node.problems_of_other_files()].concat();
@@ -149,11 +149,11 @@ pub(super) struct Survey<'a> {
 }
 
 impl<'a> Survey<'a> {
-    pub(super) fn new(all: &'a [Facts], reach: Reach) -> Result<Self> {
+    pub(super) fn new(all: &'a [Facts]) -> Result<Self> {
         let (workers, members): (Vec<&Facts>, Vec<&Facts>) = all.iter().partition(|facts| facts.is_worker);
         ensure!(!members.is_empty(), "all of these nodes are workers: name the nodes of the control plane");
         require_one_cluster(&members)?;
-        let alone: Vec<Node<'a>> = members.iter().map(|facts| Node::new(facts, &Positions::new(), reach)).collect();
+        let alone: Vec<Node<'a>> = members.iter().map(|facts| Node::new(facts, &Positions::new())).collect();
         let with_the_others = |facts: &&'a Facts| {
             let mut elsewhere = Positions::new();
             let others = alone.iter().filter(|other| other.name() != facts.node);
@@ -162,7 +162,7 @@ impl<'a> Survey<'a> {
                 let known = elsewhere.entry(&entry.mark).or_default();
                 *known = index.max(*known);
             }
-            Node::new(facts, &elsewhere, reach)
+            Node::new(facts, &elsewhere)
         };
         let nodes = members.iter().map(with_the_others).collect();
         Ok(Self { nodes, workers: workers.iter().map(|facts| facts.node.as_str()).collect() })

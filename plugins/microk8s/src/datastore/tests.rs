@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use super::diagnose::{Diagnosis, diagnose};
 use super::facts::{Disk, Entry, EntryKind, Facts, Member, Role, Segment, Snapshot};
 use super::integrity::Integrity;
-use super::{compare, prove, rebuild};
+use super::{prove, rebuild};
 use crate::nodes::Status;
 
 fn members(numbers: &[u8]) -> Vec<Member> {
@@ -131,7 +131,6 @@ fn a_history_that_has_diverged_never_wins_by_its_length() {
         assert!(chosen.plan.stop.contains(&"n1".to_owned()) && chosen.plan.last_index == 226, "{}", chosen.summary);
         assert!(chosen.summary.contains("with a different history"), "{}", chosen.summary);
     }
-    assert!(compare::judge(&facts).is_err());
 }
 
 #[test]
@@ -175,8 +174,8 @@ fn everything_whole_in_a_folder_is_used() {
     let torn = Segment { is_torn: true, ..segment("corrupt-5-129-192", vec![writes(2, 129..=150)]) };
     let set_aside =
         [node(1, vec![snapshot(192)], vec![torn.clone(), segment("corrupt-6-open-1", vec![writes(2, 193..=226)])])];
-    check(&set_aside, "n1", 226, "dqlite has set entries aside");
-    assert_eq!(compare::judge(&set_aside).unwrap().lost, 34, "a copy of the files doesn't bring them back");
+    let found = check(&set_aside, "n1", 226, "dqlite has set entries aside");
+    assert_eq!(found.plan.lost, Some(0), "the rebuild brings them back");
     check(
         &[node(1, vec![snapshot(128)], vec![torn])],
         "n1",
@@ -294,15 +293,18 @@ fn writes_after_the_question_are_kept_or_stop_the_run() {
 }
 
 #[test]
-fn datastore_names_the_files_that_dqlite_must_not_see() {
+fn damaged_files_are_named_and_left_out_of_the_rebuild() {
     let damaged = with(fresh(1), |folder| (folder.snapshots[1].members, folder.segments[0].is_torn) = (None, true));
-    let judged = compare::judge(&[damaged, stale(3)]).unwrap();
-    assert_eq!((&*judged.source, judged.well, judged.lost), ("n1", false, 0));
-    assert_eq!(judged.aside, ["snapshot-2-192-1", "snapshot-2-192-1.meta", "65-128"]);
-    let judged = compare::judge(&[fresh(1), fresh(2), fresh(3)]).unwrap();
-    assert!(
-        judged.well
-            && judged.aside.is_empty()
-            && judged.summary.ends_with("n1 has the newest data, and nothing is lost")
-    );
+    let facts = [damaged, stale(3)];
+    let found = check(&facts, "n1", 226, "snapshot-2-192-1.meta is missing or damaged");
+    assert!(found.summary.contains("65-128 is damaged"), "{}", found.summary);
+    assert_eq!(found.plan.lost, Some(0));
+    let recipe = rebuild::recipe(&facts, &found.plan).unwrap();
+    assert_eq!((recipe.snapshot.as_deref(), recipe.first), (Some("snapshot-2-128-1"), 129));
+}
+
+#[test]
+fn whole_and_equal_datastores_point_to_another_cause() {
+    let found = check(&[fresh(1), fresh(2), fresh(3)], "n1", 226, "n1 has the newest data, and nothing is lost");
+    assert!(found.summary.contains("All datastores are whole and equal"), "{}", found.summary);
 }
