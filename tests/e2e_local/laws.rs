@@ -96,16 +96,6 @@ fn each_law_that_is_broken_is_found_out() {
 }
 
 #[test]
-fn an_unchecked_undo_is_only_a_warning_for_a_plugin_of_older_interfaces() {
-    for version in ["0.1.0", "0.1.1"] {
-        let plugin = tests_dir().join(format!("kept/{version}/stored/work/lawless.wasm"));
-        let lawless = Lawless { plugin, ..Lawless::new(&["forgets"]) };
-        let out = lawless.verify(&["--law", "8"]).ok().stdout_has("warning: forgets breaks law 8");
-        out.last_line("kept: 0 hold, 0 not judged, 0 broken");
-    }
-}
-
-#[test]
 fn a_breach_is_repeated_by_the_command_that_it_names() {
     let lawless = Lawless::new(&["repeats", "blind"]);
     for action in ["repeats", "blind"] {

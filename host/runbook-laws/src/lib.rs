@@ -110,8 +110,6 @@ pub enum Judgement {
     },
     /// The law is broken.
     Broken(Breach),
-    /// The law is broken, but the plugin was built for interfaces with which it can't be kept.
-    Warning(String),
     /// The law can't be judged, for this reason.
     Unjudged(String),
 }
@@ -176,15 +174,6 @@ fn judged(tried: TrialResult) -> Judgement {
     }
 }
 
-/// The plugin under test.
-#[derive(Debug, Clone)]
-pub struct Subject {
-    /// The plugin's name.
-    pub plugin: String,
-    /// False if the plugin was built for interfaces without undo checks.
-    pub has_undo_checks: bool,
-}
-
 /// Checks the laws for a set of plugins.
 pub struct Harness {
     plugins: Arc<dyn Plugins>,
@@ -193,8 +182,8 @@ pub struct Harness {
     only: Option<String>,
     /// The shard of the crash points that is tried, from 1, and the number of shards.
     shard: (usize, usize),
-    /// The plugin under test. `None` judges all plugins alike.
-    subject: Option<Subject>,
+    /// The name of the plugin under test. `None` judges all plugins alike.
+    subject: Option<String>,
 }
 
 impl Harness {
@@ -210,8 +199,8 @@ impl Harness {
 
     /// Restricts the check of undo commands to this plugin.
     #[must_use]
-    pub fn about(self, subject: Subject) -> Self {
-        Self { subject: Some(subject), ..self }
+    pub fn about(self, plugin: String) -> Self {
+        Self { subject: Some(plugin), ..self }
     }
 
     fn only(&self) -> Option<&str> {

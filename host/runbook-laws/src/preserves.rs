@@ -27,17 +27,6 @@ enum ForeignWrite {
 
 impl Harness {
     pub(crate) async fn preserves(&self, case: &Case, reference: &ReferenceRun) -> TrialResult {
-        match self.try_undo_commands(case, reference).await {
-            Err(TrialError::Breach(breach))
-                if self.subject.as_ref().is_some_and(|subject| !subject.has_undo_checks) =>
-            {
-                Ok(Judgement::Warning(breach.what))
-            }
-            tried => tried,
-        }
-    }
-
-    async fn try_undo_commands(&self, case: &Case, reference: &ReferenceRun) -> TrialResult {
         let mut trials = 0;
         let is_judged =
             |made: &SentWrite<'_>| made.change.op.has_undo_command() && self.is_subject(case, made.instance);

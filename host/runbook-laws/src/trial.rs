@@ -235,7 +235,7 @@ impl Harness {
     pub(crate) fn is_subject(&self, case: &Case, instance: &Instance) -> bool {
         let step = case.runbook.trail(&instance.step).and_then(|trail| trail.last().copied());
         self.subject.as_ref().is_none_or(|subject| {
-            step.is_some_and(|step| matches!(&step.uses, Uses::Action { plugin, .. } if *plugin == subject.plugin))
+            step.is_some_and(|step| matches!(&step.uses, Uses::Action { plugin, .. } if plugin == subject))
         })
     }
 

@@ -67,8 +67,8 @@ pub async fn verify(
         subject.catalog.0.host().prepare(&plugin).await.map_err(ControllerError::refused)?;
     }
     let actions = Arc::clone(&subject.catalog) as Arc<dyn Actions>;
-    let about = runbook_laws::Subject { plugin: subject.name.clone(), has_undo_checks: subject.has_undo_checks() };
-    let harness = Arc::new(Harness::new(subject.catalog.0.plugins(), actions, options.trial.clone()).about(about));
+    let harness = Harness::new(subject.catalog.0.plugins(), actions, options.trial.clone());
+    let harness = Arc::new(harness.about(subject.name.clone()));
     let uncovered = subject.uncovered(&cases);
 
     let mut rows: Vec<_> = cases.iter().map(|case| (case.name.clone(), Vec::new())).collect();
@@ -160,13 +160,6 @@ impl PluginUnderTest {
             CaseError::World(error) => ControllerError::invalid(format!("{}: {error}", world_file.display())),
             error => ControllerError::invalid(format!("{shown}: {error}")),
         })
-    }
-
-    /// False if the plugin was built for interfaces that had no undo checks yet.
-    fn has_undo_checks(&self) -> bool {
-        let is_older =
-            |name: &String| name.starts_with("runbook:") && (name.ends_with("@0.1.0") || name.ends_with("@0.1.1"));
-        !self.catalog.0.loaded(&self.name).is_some_and(|loaded| loaded.imports.iter().any(is_older))
     }
 
     /// Returns the plugin's actions that no case uses.

@@ -1,4 +1,4 @@
-//! Plugins that were built against each version of the WIT packages run on the host of today, and those packages are as they were.
+//! Plugins that were built against WIT 0.1.2 or later run on the host of today, and those packages are as they were.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,9 +19,12 @@ fn folders(path: &Path) -> BTreeSet<String> {
     entries.filter(|e| e.path().is_dir()).map(|e| e.file_name().into_string().unwrap()).collect()
 }
 
+/// Returns the versions that have a plugin. The folders of earlier ones only have stored data.
 fn kept() -> BTreeSet<String> {
-    let kept = folders(&root().join("tests/kept"));
-    assert!(kept.contains("0.1.0"), "{kept:?}");
+    let folder = root().join("tests/kept");
+    let mut kept = folders(&folder);
+    kept.retain(|version| folder.join(version).join("probe.wasm").exists());
+    assert!(kept.contains("0.1.2"), "{kept:?}");
     kept
 }
 
@@ -41,9 +44,9 @@ async fn a_plugin_of_each_version_calls_all_that_there_was() {
 #[test]
 fn packages_of_a_version_are_what_its_plugins_were_built_against() {
     let released = folders(&root().join("wit/released"));
-    for version in released.union(&kept()) {
-        let hashes = fs::read_to_string(root().join("tests/kept").join(version).join("wit.sha256"))
-            .unwrap_or_else(|_| panic!("{version} is released, and no plugin of it is kept: tests/kept/README.md"));
+    assert!(released.is_subset(&kept()), "a released version has no plugin: tests/kept/README.md");
+    for version in &kept() {
+        let hashes = fs::read_to_string(root().join("tests/kept").join(version).join("wit.sha256")).unwrap();
         let is_released = released.contains(version);
         let wit = if is_released { root().join("wit/released").join(version) } else { root().join("wit") };
         let advice = if is_released {

@@ -62,7 +62,6 @@ fn word(judgement: &Judgement) -> (&'static str, anstyle::Style) {
     match judgement {
         Judgement::Holds { .. } => ("ok", Styles::GOOD),
         Judgement::Broken(_) => ("BROKEN", Styles::BAD),
-        Judgement::Warning(_) => ("warning", Styles::PERHAPS),
         Judgement::Unjudged(_) => ("-", Styles::PERHAPS),
     }
 }
@@ -122,19 +121,6 @@ impl LawTable {
                             .entry(format!("law {number} is not judged: {}", safe(why)))
                             .or_default()
                             .push(case.clone());
-                    }
-                    Judgement::Warning(what) => {
-                        let style = Styles::PERHAPS;
-                        let _ = writeln!(
-                            out,
-                            "\n{style}warning:{style:#} {case} breaks law {number}, {law}\n  {}",
-                            safe(what)
-                        );
-                        let _ = writeln!(
-                            out,
-                            "  the plugin was built for older interfaces: `runbook plugin new --update` brings an SDK \
-                             with undo checks"
-                        );
                     }
                     Judgement::Broken(breach) => {
                         let bad = Styles::BAD;

@@ -319,7 +319,6 @@ async fn check_seed(profile: Profile, seed: u64, harness: &Harness, catalog: &Gr
     let what = match harness.keeps_its_word(&case).await {
         Judgement::Holds { .. } => return None,
         Judgement::Unjudged(why) => format!("not judged: {why}"),
-        Judgement::Warning(what) => format!("warning: {what}"),
         Judgement::Broken(breach) => format!("{}\n{}", breach.what, breach.calls.join("\n")),
     };
     let described = world.split(PROGRAMS).next().unwrap_or_default();
