@@ -24,14 +24,10 @@ fn new(env: &TestEnv, language: &str) {
     author(env, &["plugin", "new", "envs", "--lang", language]).ok();
     if language == "js" {
         // What `npm ci` would fetch, as the stage has fetched it for the example, which has the same lock.
-        copy_packages(env, "../plugins/js/homeassistant");
+        let from = tests_dir().join("../plugins/js/homeassistant/node_modules");
+        let copied = Command::new("cp").arg("-R").arg(from).arg(env.work().join("envs")).status();
+        assert!(copied.is_ok_and(|status| status.success()));
     }
-}
-
-fn copy_packages(env: &TestEnv, project: &str) {
-    let from = tests_dir().join(project).join("node_modules");
-    let copied = Command::new("cp").arg("-R").arg(from).arg(env.work().join("envs")).status();
-    assert!(copied.is_ok_and(|status| status.success()));
 }
 
 #[test]
@@ -53,30 +49,33 @@ fn a_new_project_is_tested_built_and_runs() {
 }
 
 #[test]
-fn sizes_are_numbers_with_the_old_and_the_new_build_tool() {
-    // A project of 0.3.0 keeps its build tool when its SDK is updated.
-    for tools in ["e2e_guests/old-js-tools", "../plugins/js/homeassistant"] {
-        let env = world();
-        new(&env, "js");
-        copy_packages(&env, tools);
-        let sizes =
-            "const listed = machine.files.list(path.replace(/[^/]*$/, '')).find((it) => path.endsWith(it.name));
-            set = { SIZES: JSON.stringify([machine.files.stat(path).size, listed.stat.size, old.length]) };
-            const changed =";
-        let code = env.work().join("envs/plugin.js");
-        edit(&code, "const changed =", sizes);
-        edit(&code, "{ converge, verify }", "{ converge }");
-        let reads = "[[action.ask]]\ncall = \"files.read\"\non.path = \"/**\"\nreason = \"Lists.\"\n\n[[action.ask]]";
-        edit(&env.work().join("envs/plugin.toml"), "[[action.ask]]", reads);
-        author(&env, &["plugin", "build", "envs"]).ok();
+fn sizes_are_numbers() {
+    let env = world();
+    new(&env, "js");
+    let sizes = "const listed = machine.files.list(path.replace(/[^/]*$/, '')).find((it) => path.endsWith(it.name));
+        set = { SIZES: JSON.stringify([machine.files.stat(path).size, listed.stat.size, old.length]) };
+        const changed =";
+    let code = env.work().join("envs/plugin.js");
+    edit(&code, "const changed =", sizes);
+    edit(&code, "{ converge, verify }", "{ converge }");
+    let reads = "[[action.ask]]\ncall = \"files.read\"\non.path = \"/**\"\nreason = \"Lists.\"\n\n[[action.ask]]";
+    edit(&env.work().join("envs/plugin.toml"), "[[action.ask]]", reads);
+    author(&env, &["plugin", "build", "envs"]).ok();
 
-        // As long as what replaces it, so that the second look finds nothing to do.
-        let file = env.dir().join("example.env");
-        std::fs::write(&file, "SIZES=[00,00,00]\n").expect("it is our own");
-        env.grant("envs/examples/settings.toml");
-        env.run(&["exec", "envs/examples/settings.toml", "--var", &format!("file={}", file.display())]).ok();
-        assert_eq!(std::fs::read_to_string(&file).expect("it is there"), "SIZES=[17,17,17]\n", "{tools}");
-    }
+    // As long as what replaces it, so that the second look finds nothing to do.
+    let file = env.dir().join("example.env");
+    std::fs::write(&file, "SIZES=[00,00,00]\n").expect("it is our own");
+    env.grant("envs/examples/settings.toml");
+    env.run(&["exec", "envs/examples/settings.toml", "--var", &format!("file={}", file.display())]).ok();
+    assert_eq!(std::fs::read_to_string(&file).expect("it is there"), "SIZES=[17,17,17]\n");
+}
+
+#[test]
+fn an_outdated_build_tool_is_refused() {
+    let env = world();
+    new(&env, "js");
+    env.write("envs/node_modules/componentize-qjs/package.json", r#"{ "version": "0.4.5" }"#);
+    author(&env, &["plugin", "build", "envs"]).code(1).stderr_has("componentize-qjs 0.4.5 is too old");
 }
 
 #[test]

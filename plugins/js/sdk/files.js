@@ -6,7 +6,7 @@ import { fromUtf8, parts } from "./text.js";
 import { world } from "./world.js";
 
 // Bytes that `read` takes at most: a plugin's memory is small.
-const READ_LIMIT = 8 << 20;
+const READ_LIMIT = 8n << 20n;
 
 /** A tree of files. Paths are absolute. */
 export class Tree {
@@ -34,7 +34,7 @@ export class Tree {
 
   /** A file's bytes. */
   read(path) {
-    return call(() => this.#raw.read(path, world.u64(READ_LIMIT)));
+    return call(() => this.#raw.read(path, READ_LIMIT));
   }
 
   /** A file's content as text; null where there is no such file. */

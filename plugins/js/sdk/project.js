@@ -18,6 +18,9 @@ const SDK = "node_modules/runbook-sdk";
 async function build() {
   if (!existsSync(COMPONENTIZE))
     quit("componentize-qjs is missing: it makes a component of JavaScript. In the project's folder: npm ci");
+  const { version } = JSON.parse(readFileSync("node_modules/componentize-qjs/package.json", "utf8"));
+  if (/^0\.[0-4]\./.test(version))
+    quit(`componentize-qjs ${version} is too old. In the project's folder: npm install -DE componentize-qjs@0.5.0`);
   const manifest = JSON.parse(readFileSync(MANIFEST, "utf8"));
   await noteFunctions(manifest);
   const text = JSON.stringify(manifest);
@@ -45,9 +48,6 @@ async function noteFunctions(manifest) {
 }
 
 function entry(manifest) {
-  // componentize-qjs takes a BigInt for a `u64` from 0.5 on, and only a number before. A project keeps its version when its SDK is updated.
-  const { version } = JSON.parse(readFileSync("node_modules/componentize-qjs/package.json", "utf8"));
-  const u64 = /^0\.[0-4]\./.test(version) ? "Number" : "BigInt";
   return `import * as clusters from "runbook:kube/clusters@0.1.2";
 import * as machines from "runbook:ssh/machines@0.1.2";
 import * as run from "runbook:plugin/run@0.1.2";
@@ -55,7 +55,7 @@ import * as trees from "runbook:files/trees@0.1.2";
 import { component, connect } from "runbook-sdk";
 import { plugin } from "../plugin.js";
 
-connect({ clusters, machines, run, trees, u64: ${u64} });
+connect({ clusters, machines, run, trees });
 export const action = component(plugin, ${JSON.stringify(manifest)});
 `;
 }
