@@ -26,6 +26,9 @@ pub fn is_lock_path(path: &str) -> bool {
 /// The maximum bytes of a lock file. That of a plugin with 200 asks has about 30 KiB.
 pub const MAX_LOCK: usize = 8 << 20;
 
+/// The format that is written. Format 1 only lacks the origins of packs, and is read, too.
+const FORMAT: u32 = 2;
+
 const HEAD: &str = "\
 # Packs and plugins that are not part of the program: which ones the runbooks of this folder use, and what they may do.
 # `runbook grant` writes it after it has shown what they ask for. Keep it with the runbooks.
@@ -252,7 +255,7 @@ impl Lock {
         }
         let shape = |error: toml::de::Error| LockError::Shape(error.to_string());
         let Head { version } = toml::from_str(text).map_err(shape)?;
-        if !(1..=2).contains(&version) {
+        if !(1..=FORMAT).contains(&version) {
             return Err(LockError::Newer(version));
         }
         let File { packs, plugins, .. } = toml::from_str(text).map_err(shape)?;
@@ -361,9 +364,7 @@ impl Lock {
         let (mut packs, mut plugins) = (self.packs.clone(), self.plugins.clone());
         packs.sort_by(|a, b| (&a.runbook, &a.name).cmp(&(&b.runbook, &b.name)));
         plugins.sort_by(|a, b| (&a.runbook, &a.name).cmp(&(&b.runbook, &b.name)));
-        // Format 2 adds origins. A lock without any stays readable for earlier releases.
-        let version = if packs.iter().any(|pack| pack.origin.is_some()) { 2 } else { 1 };
-        let mut text = format!("{HEAD}version = {version}\n");
+        let mut text = format!("{HEAD}version = {FORMAT}\n");
         for pack in &packs {
             text += "\n[[pack]]\n";
             text += &toml::to_string(pack).unwrap_or_default();

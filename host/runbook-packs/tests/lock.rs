@@ -113,7 +113,7 @@ fn a_lock_reads_well_and_shows_differences_by_line() {
     let digest = Digest::of(b"a");
     let wanted = format!(
         r#"
-version = 1
+version = 2
 
 [[pack]]
 runbook = "dr.toml"
@@ -140,6 +140,14 @@ granted = [
     // Whatever is granted in whichever order, the text is the same.
     used.plugin.granted.reverse();
     assert_eq!(locked(&used).to_text(), text);
+}
+
+#[test]
+fn a_lock_of_format_1_is_read() {
+    let lock = locked(&of_pack("zfs:1.2.0", "1.2.0", "a", &["zfs"]));
+    let text = lock.to_text().replace("\nversion = 2\n", "\nversion = 1\n");
+    assert!(text.contains("\nversion = 1\n"), "{text}");
+    assert_eq!(Lock::parse(&text), Ok(lock));
 }
 
 #[test]
