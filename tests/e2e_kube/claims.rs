@@ -84,15 +84,6 @@ impl House {
         self.bench.env.run(&args.iter().map(String::as_str).collect::<Vec<_>>()).nowhere("correct-horse")
     }
 
-    /// Writes the recoveries of 0.3.0 as `old-NAME.toml`.
-    fn copy_released_recoveries(&self) {
-        let history = tests_dir().join("../host/runbook-controller/history");
-        for (name, version) in [("claims-save", 4), ("claims-restore", 5)] {
-            let text = std::fs::read(history.join(format!("{name}/{version}/{name}.toml"))).expect("it was released");
-            self.bench.env.write(&format!("old-{name}.toml"), text);
-        }
-    }
-
     /// Runs restic on the node, and returns what it prints.
     fn restic(&self, args: &str) -> String {
         let script = format!("RESTIC_PASSWORD=correct-horse restic -r /srv/restic {args}");
@@ -430,40 +421,26 @@ fn helm_and_flux_take_over_what_was_restored_and_nothing_is_replaced_unasked() {
 }
 
 #[test]
-fn released_copies_and_todays_restore_each_others_backups() {
+fn a_volume_that_no_provisioner_has_made_comes_back() {
     let house = House::new();
     let cluster = &house.bench.cluster;
     let volume = cluster.kubectl(&["get", "pvc/chime", "-o", "jsonpath=pv/{.spec.volumeName}"]);
     cluster.kubectl(&["annotate", &volume, "pv.kubernetes.io/provisioned-by-"]);
     cluster.kubectl(&["patch", &volume, r#"--patch={"spec": {"persistentVolumeReclaimPolicy": "Retain"}}"#]);
-    house.copy_released_recoveries();
     let write = |text: &str| std::fs::write(house.bench.volume("old").join("today"), text).expect("our own folder");
-    for (save, restore) in
-        [("old-claims-save.toml", "claims-restore.toml"), ("claims-save.toml", "old-claims-restore.toml")]
-    {
-        write(save);
-        house.run(&["exec", save]).ok();
-        write("broken");
-        house.run(&["exec", restore, "--var", "claim=${NAMESPACE}/chime", "--yes"]).ok();
-        house.serves(save);
-    }
+    write("saved");
+    house.run(&["exec", "claims-save.toml"]).ok();
+    write("broken");
+    house.run(&["exec", "claims-restore.toml", "--var", "claim=${NAMESPACE}/chime", "--yes"]).ok();
+    house.serves("saved");
 
-    // A volume that no provisioner has made comes back, too. Its folder is still there, and isn't replaced unasked.
+    // The volume is deleted. Its folder is still there, and isn't replaced unasked.
     cluster.kubectl(&["delete", "deployment/chime", "pvc/chime", &volume]);
     house.run(&["exec", "claims-restore.toml", "--yes"]).code(1).stderr_has("has other data");
     std::fs::remove_dir_all(house.bench.volume("old")).expect("our own folder");
     house.run(&["exec", "claims-restore.toml", "--yes", "--abandon"]).ok();
     cluster.apply("chime.yaml");
-    house.serves("claims-save.toml");
-}
-
-const FIXTURE: &str = "stored/0.3.0/pvc-backup.tar.gz";
-
-/// Runs tar on the fixture and the node's repository.
-fn tar(house: &House, option: &str) {
-    let [archive, folder] =
-        [tests_dir().join(FIXTURE), house.lab.host("h1").path("/srv")].map(|it| it.display().to_string());
-    house.bench.env.other(&["tar", "-C", &folder, option, &archive, "restic"]).ok();
+    house.serves("saved");
 }
 
 #[test]
@@ -526,20 +503,12 @@ fn volumes_that_share_a_folder_or_are_inside_another_come_back() {
 fn a_backup_without_objects_is_restored_into_an_existing_pvc() {
     let house = House::new();
     std::fs::remove_dir_all(house.lab.host("h1").path("/srv/restic")).expect("our own folder");
-    tar(&house, "-xzf");
+    let archive = tests_dir().join("stored/0.3.0/pvc-backup.tar.gz").display().to_string();
+    let folder = house.lab.host("h1").path("/srv").display().to_string();
+    house.bench.env.other(&["tar", "-C", &folder, "-xzf", &archive, "restic"]).ok();
     house.run(&["plan", "claims-restore.toml"]).code(1).stdout_has("its backup has only the data");
     let snapshot = format!("snapshot={}", house.restic("list snapshots").trim());
     let restore = ["exec", "claims-restore.toml", "--var", "claim=${NAMESPACE}/chime", "--var", &snapshot, "--yes"];
     house.run(&restore).ok().stderr_has("have no Secrets");
     house.serves("ding\n");
-}
-
-#[test]
-#[ignore = "writes the fixture, with the released program in RUNBOOK_TEST_BIN"]
-fn store() {
-    assert!(!tests_dir().join(FIXTURE).exists(), "a fixture never changes");
-    let house = House::around(Bench::with_release(&[]));
-    house.copy_released_recoveries();
-    house.run(&["exec", "old-claims-save.toml"]).ok();
-    tar(&house, "-czf");
 }

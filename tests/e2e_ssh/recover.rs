@@ -1,6 +1,6 @@
 //! `runbooks/microk8s-recover.toml` on a real dqlite cluster of three members, damaged in the ways of a bad evening.
 
-use runbook_tests::{every_cut, soak_cases, tests_dir};
+use runbook_tests::{every_cut, soak_cases};
 
 use crate::dqlite::{DATA, House, MOMENTS, NODES, RUN};
 
@@ -104,16 +104,6 @@ fn it_comes_back_although_the_laptop_dies_on_the_way() {
         assert_eq!(["h1", "h2"].map(|node| house.rows(node)), [ROWS; 2]);
         assert!(house.sh("h1", &format!("dqlite -s {new}:19001 demo .cluster")).contains(&new));
     }
-}
-
-#[test]
-fn a_copy_of_the_released_recovery_still_works() {
-    let house = House::grown_to(ROWS);
-    damage(&house);
-    let released = tests_dir().join("../host/runbook-controller/history/microk8s-recover/1/microk8s-recover.toml");
-    house.env.write("microk8s-recover.toml", std::fs::read(released).expect("it is kept"));
-    house.env.run(&RUN[..5]).ok();
-    assert_eq!(NODES.map(|node| house.rows(node)), [ROWS; 3]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! `k3s-restore.toml` and `k3s-promote.toml`: from a machine that is gone to a cluster with all its objects, for each datastore.
 
-use runbook_tests::{LOGIN_FREE, MachineSpec, Renderer, SshLab, System, TestEnv, apiserver_binds, tests_dir};
+use runbook_tests::{LOGIN_FREE, MachineSpec, Renderer, SshLab, System, TestEnv, apiserver_binds};
 
 use crate::support::{on_lan, sh, ship, standin};
 
@@ -147,19 +147,6 @@ fn the_proof_fails_if_k3s_starts_with_an_empty_cluster() {
     let house = House::new();
     house.nas("sqlite3 backup/k3s/state.db 'create table kine (id integer primary key, name text, value blob)'");
     house.exec(&[]).code(1).stderr_has("x proof").stderr_has("k3s runs, but with a new, empty cluster");
-}
-
-#[test]
-fn a_copy_of_the_released_recovery_still_restores() {
-    let house = House::new();
-    house.sqlite();
-    let released = tests_dir().join("../host/runbook-controller/history/k3s-restore/1/k3s-restore.toml");
-    house.env.write("k3s-restore.toml", std::fs::read(released).expect("it is part of the project"));
-    house.exec(&[]).ok();
-    // Today's recovery knows the mark that it has left on the server.
-    ship(&house.env, "k3s-restore.toml");
-    house.exec(&["--var", "replace=true"]).ok().stdout_has(" 0 changed,").stderr_has("got this backup before");
-    assert_eq!(objects(&house.lab, "h1"), "namespace/shop");
 }
 
 #[test]

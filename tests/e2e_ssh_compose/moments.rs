@@ -151,9 +151,12 @@ fn an_update_neither_pauses_nor_saves_images_until_the_owner_agrees() {
     let house = House::new();
     let docker = start_app(&house);
     meanwhile(&house, "date +%N > /srv/app/data/kept");
-    let (history, current) = ("../host/runbook-controller/history/compose-save/2", "../runbooks");
-    for from in [history, current] {
-        house.copy_recovery(&runbook_tests::tests_dir().join(from), "compose-save");
+    // The first backup is made by a step that sets neither `pause` nor `images`.
+    let shipped = std::fs::read_to_string(house.env.work().join("compose-save.toml")).expect("it was copied");
+    let without_choices =
+        shipped.replace("pause = \"{{ inputs.pause }}\"\n", "").replace("images = \"{{ inputs.images }}\"\n", "");
+    for runbook in [without_choices, shipped] {
+        house.env.write("compose-save.toml", runbook);
         house.exec("compose-save", &[]).ok().stderr_has("pause=yes").stderr_has("images=all");
     }
     assert_eq!((pauses(&docker), house.snapshots(&docker).len()), (0, 2));

@@ -1,19 +1,12 @@
-//! Older programs, older copies of the recoveries, and older backups.
+//! Older programs on the host, and older backups.
 
 use std::path::PathBuf;
 
 use runbook_tests::{System, cheapen_restic_key, tests_dir};
 
-use crate::forms::{Form, set_up};
+use crate::forms::set_up;
 use crate::house::{House, PASSWORD, wipe};
-use crate::oracle::{Oracle, running};
-
-/// Replaces the house's recoveries with their first released versions.
-fn use_first_recoveries(house: &House) {
-    for name in ["compose-save", "compose-host"] {
-        house.copy_recovery(&tests_dir().join(format!("../host/runbook-controller/history/{name}/1")), name);
-    }
-}
+use crate::oracle::Oracle;
 
 /// This is the one test with Debian 12's Docker 20.10, Compose 1.29 and restic 0.14. Its backup creates the repository.
 #[test]
@@ -37,18 +30,6 @@ fn stacks_saved_with_debians_programs_come_back_with_them_and_with_current_ones(
     oracle.assert_recovered(&house, &new);
 }
 
-#[test]
-fn copies_of_the_first_recoveries_still_save_and_restore() {
-    let house = House::new();
-    use_first_recoveries(&house);
-    let docker = house.start_nas("h1");
-    let mut oracle = set_up(&docker, &["photos", "web"]);
-    oracle.save(&house, &docker);
-    wipe(&docker);
-    house.exec("compose-host", &[]).ok();
-    oracle.assert_recovered(&house, &docker);
-}
-
 fn fixture(file: &str) -> PathBuf {
     tests_dir().join("stored/0.1.0/compose-backup").join(file)
 }
@@ -65,21 +46,4 @@ fn a_backup_of_the_first_release_is_restored() {
     house.exec("compose-host", &["newest_images=true"]).ok();
     oracle.assert_whole(&docker);
     house.exec("compose-host", &["newest_images=true"]).ok().stdout_has(" 0 changed,");
-}
-
-#[test]
-#[ignore = "writes the fixture, with the released program in RUNBOOK_TEST_BIN"]
-fn store() {
-    assert!(!fixture("restic.tar.gz").exists(), "a fixture never changes");
-    let house = House::new();
-    use_first_recoveries(&house);
-    let docker = house.start_nas("h1");
-    let notes = ["photos", "web"].map(|kind| Form::plain(kind).set_up(&docker)).concat();
-    Oracle::new(&docker, &notes).save(&house, &docker);
-    docker.sudo("tar -C /mnt/backup -czf /mnt/backup/restic.tar.gz restic");
-    std::fs::create_dir_all(fixture("")).expect("the folder can be made");
-    std::fs::copy(house.env.dir().join("disk/restic.tar.gz"), fixture("restic.tar.gz")).expect("it can be copied");
-    std::fs::write(fixture("facts.tsv"), notes).expect("it can be written");
-    let names: String = running(&docker).into_iter().map(|name| name + "\n").collect();
-    std::fs::write(fixture("running.txt"), names).expect("it can be written");
 }

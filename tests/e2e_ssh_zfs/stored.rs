@@ -9,11 +9,8 @@ use crate::services::{Event, Files, PRODUCTION, Repair, STANDBY, Services, Shape
 const SERVICES: [(&str, Shape); 2] = [("blog", Shape::Single), ("wiki", Shape::Single)];
 const MARK: &str = "/var/lib/dr-site-active";
 
-/// The hosts, with their pools and files.
-const HOSTS: [(&str, &str, &str); 2] = [
-    (PRODUCTION, "blog wiki", "srv/blog.pool srv/wiki.pool var/lib/zfs-more"),
-    (STANDBY, "tank", "srv/pool var/lib/zfs-more var/lib/dr-site-active"),
-];
+/// The hosts, with their pools.
+const HOSTS: [(&str, &str); 2] = [(PRODUCTION, "blog wiki"), (STANDBY, "tank")];
 
 fn fixture(host: &str) -> PathBuf {
     tests_dir().join(format!("stored/0.2.0/dr-site/{host}.tar.xz"))
@@ -24,33 +21,9 @@ fn files(name: &str, text: &str) -> Files {
 }
 
 #[test]
-#[ignore = "writes the fixture, with the released program"]
-fn store() {
-    let mut it = Services::new(&SERVICES);
-    it.happen(0, Event::LargeRecords);
-    for (at, (name, _)) in SERVICES.into_iter().enumerate() {
-        for recovery in ["dr-site-refresh", "dr-site-activate"] {
-            let released = tests_dir().join(format!("../host/runbook-controller/history/{recovery}/1/{recovery}.toml"));
-            it.pools.env.write(&format!("{name}/{recovery}.toml"), std::fs::read(released).expect("it is kept"));
-        }
-        it.pools.sh(PRODUCTION, &format!("rm /srv/{name}/*; echo copied > /srv/{name}/page"));
-        it.exec(at, "refresh", &[]).ok();
-        it.pools.sh(PRODUCTION, &format!("echo production > /srv/{name}/page"));
-    }
-    it.pools.lab.lan().cable(0, false);
-    it.exec(0, "activate", &[]).ok();
-    it.pools.sh(STANDBY, "echo standby > /srv/blog/page; sleep 2");
-    for (host, pools, paths) in HOSTS {
-        it.pools.sh(host, &format!("zpool export {pools}; tar -cSJf /srv/site.tar.xz -C / {paths}"));
-        std::fs::create_dir_all(fixture(host).with_file_name("")).expect("our own folder");
-        std::fs::copy(it.pools.lab.host(host).path("/srv/site.tar.xz"), fixture(host)).expect("our own folder");
-    }
-}
-
-#[test]
 fn a_site_that_the_released_recovery_activated_fails_back() {
     let mut it = Services::empty(&SERVICES);
-    for (host, pools, _) in HOSTS {
+    for (host, pools) in HOSTS {
         it.pools.lab.host(host).machine().put(
             "/srv/site.tar.xz",
             std::fs::read(fixture(host)).expect("it is kept"),
