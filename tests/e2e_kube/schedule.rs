@@ -13,8 +13,7 @@ mod image;
 /// Gives the node the image with the program that is tested.
 fn import_image(cluster: &Cluster, env: &TestEnv) -> String {
     let (program, archive) = (cluster.root().join("runbook"), cluster.root().join("image.tar"));
-    // What debuggers need of it takes long to compress.
-    Outcome::of(Command::new("strip").arg("-o").arg(&program).arg(env.command(&[]).get_program())).ok();
+    std::fs::copy(env.command(&[]).get_program(), &program).expect("the node has room");
     let architecture = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
     let programs = [image::Program { architecture, file: &program }];
     image::make(&programs, "tested", &cluster.root().join("image"), &archive).expect("it is made");

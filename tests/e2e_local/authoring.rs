@@ -140,7 +140,7 @@ fn a_project_in_any_language_is_ready_to_be_published() {
 
 /// BLESS=1 writes the pages anew.
 #[test]
-fn the_pages_of_the_shipped_plugins_are_of_these_plugins() {
+fn the_manual_of_each_shipped_plugin_is_of_that_plugin() {
     let env = TestEnv::new();
     let plugins = tests_dir().join("../plugins");
     let folders = fs::read_dir(&plugins).expect("lists").map(|entry| entry.expect("is there").path());

@@ -362,9 +362,7 @@ fn the_host_names_no_standard_action() {
     let crates = fs::read_dir(&host).expect("host/").map(|entry| entry.expect("an entry").path().join("src"));
     let files: Vec<PathBuf> = crates.filter(|src| src.is_dir()).flat_map(|src| files_below(&src)).collect();
     assert!(files.len() > 200, "{files:?}");
-    let is_test = |file: &&PathBuf| {
-        ["tests.rs", "laws/compositions.rs", "history/released.rs"].iter().any(|end| file.ends_with(end))
-    };
+    let is_test = |file: &&PathBuf| ["tests.rs", "laws/compositions.rs"].iter().any(|end| file.ends_with(end));
     for file in files.iter().filter(|file| !is_test(file)) {
         let allowed = MAY_NAME.iter().find(|(path, _)| file.ends_with(path)).map_or(&[][..], |(_, names)| *names);
         let mut named = named_in(&String::from_utf8_lossy(&fs::read(file).expect("a file")), &names);

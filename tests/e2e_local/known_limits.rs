@@ -181,7 +181,7 @@ fn a_secret_that_a_program_has_transformed_is_not_recognized() {
 }
 
 #[test]
-fn only_the_documented_checksum_notices_a_bundle_that_was_altered_with_its_list() {
+fn only_the_checksum_of_the_manual_notices_a_bundle_that_was_altered_with_its_list() {
     let env = TestEnv::new();
     env.write("motd", "welcome\n");
     write(

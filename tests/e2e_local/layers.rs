@@ -22,7 +22,7 @@ fn matches(pattern: &str, text: &str) -> Vec<String> {
 
 /// Returns the crates in the order of the README's table.
 fn listed_crates() -> Vec<String> {
-    matches(r"(?m)^\| `(runbook-[a-z]+)` \|", &read(&host().join("README.md")))
+    matches(r"(?m)^\| `(runbook-[a-z-]+)` \|", &read(&host().join("README.md")))
 }
 
 /// Returns the direct dependencies of each crate in host/.
@@ -80,7 +80,7 @@ fn in_cycles(graph: &Graph) -> Vec<&String> {
 }
 
 #[test]
-fn crates_depend_only_on_those_that_the_readme_lists_above_them() {
+fn crates_depend_only_on_those_that_the_manual_lists_above_them() {
     let (listed, graph) = (listed_crates(), crate_graph());
     assert_eq!(listed.iter().collect::<BTreeSet<_>>(), graph.keys().collect());
     for (index, name) in listed.iter().enumerate() {
@@ -104,11 +104,13 @@ fn heavy_crates_stay_apart_from_those_that_change_often() {
     forbid("runbook-engine", &["wasmtime", "russh", "kube", "runbook-machine", "runbook-report"]);
     forbid("runbook-controller", &["clap", "anstream", "anstyle", "indicatif"]);
     forbid("runbook-serve", &["runbook-embedded"]);
+    // Cargo would link the program again after each change of a plugin.
+    forbid("runbook-cli", &["runbook-debug-files"]);
 }
 
 #[test]
 fn no_crate_has_an_import_cycle() {
-    for name in listed_crates() {
+    for name in crate_graph().into_keys() {
         let graph = module_graph(&host().join(&name).join("src"));
         assert!(in_cycles(&graph).is_empty(), "{name}: {:?} in {graph:#?}", in_cycles(&graph));
     }
@@ -127,7 +129,7 @@ fn a_cycle_is_found_however_it_is_written() {
 }
 
 #[test]
-fn the_paths_in_the_map_and_the_architecture_exist() {
+fn the_paths_in_the_manual_of_the_source_exist() {
     for (page, at_least) in [("README.md", 25), ("../docs/internals/architecture.md", 20)] {
         let paths = matches(r"`((?:\.\./[a-z]+|runbook-[a-z]+)/[\w./-]*)`", &read(&host().join(page)));
         assert!(paths.len() >= at_least, "{page}: {paths:?}");
@@ -138,7 +140,7 @@ fn the_paths_in_the_map_and_the_architecture_exist() {
 
 #[test]
 fn comments_wrap_at_the_line_limit() {
-    for file in listed_crates().iter().flat_map(|name| rust_files(&host().join(name).join("src"))) {
+    for file in crate_graph().keys().flat_map(|name| rust_files(&host().join(name).join("src"))) {
         let source = read(&file);
         let long = source.lines().find(|line| line.trim_start().starts_with("//") && line.chars().count() > 120);
         assert_eq!(long, None, "{}", file.display());
@@ -149,7 +151,7 @@ fn comments_wrap_at_the_line_limit() {
 fn no_crate_reads_a_whole_file_without_a_limit() {
     let sources = rust_files(&host()).into_iter().filter(|file| {
         let path = file.strip_prefix(host()).expect("it is below").to_string_lossy();
-        path.contains("/src/") && !["tests", "/history/", "/templates/"].iter().any(|part| path.contains(part))
+        path.contains("/src/") && !["tests", "/templates/"].iter().any(|part| path.contains(part))
     });
     for file in sources {
         let source = read(&file);

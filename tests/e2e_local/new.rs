@@ -3,7 +3,7 @@
 use runbook_tests::TestEnv;
 
 #[test]
-fn recoveries_are_copied_beside_their_inventory() {
+fn recoveries_are_copied_beside_their_inventory_with_a_paragraph_of_the_manual() {
     let env = TestEnv::new();
     let listed = env.run(&["new"]).ok().stdout;
     let names: Vec<&str> = listed.lines().filter_map(|line| line.split_whitespace().next()).collect();

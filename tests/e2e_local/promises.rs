@@ -83,7 +83,7 @@ fn mismatches(page: &str, statements: &[String], entries: &[Value]) -> Vec<Strin
 }
 
 #[test]
-fn every_promise_has_a_test() {
+fn every_promise_of_the_manual_has_a_test() {
     let list: Table =
         read("tests/promises.toml").expect("the list exists").parse().unwrap_or_else(|error| panic!("{error}"));
     let mut found = Vec::new();
@@ -123,7 +123,7 @@ fn a_reworded_sentence_and_a_missing_test_are_noticed() {
         table["entries"].as_array().expect("it's a list").clone()
     };
     let count = |sentence: &str, tests: &str| mismatches("page.md", &[sentence.to_owned()], &entries(tests)).len();
-    let test = "'tests/e2e_local/promises.rs::every_promise_has_a_test'";
+    let test = "'tests/e2e_local/promises.rs::every_promise_of_the_manual_has_a_test'";
     assert_eq!((count("It holds.", test), count("It always holds.", test)), (0, 2));
     for wrong in
         ["", "'tests/e2e_local/promises.rs::mismatches'", "'tests/e2e_ssh/stored/drift.rs::store'", "'gone.rs::test'"]

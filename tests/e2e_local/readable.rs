@@ -380,7 +380,7 @@ fn an_expression_counts_wherever_it_is() {
 }
 
 #[test]
-fn one_table_has_the_pinned_versions() {
+fn one_table_of_the_manual_has_the_pinned_versions() {
     let folder = tests_dir().join("../docs/reference");
     let (table, link) = (read(&folder.join("versions.md")), regex(r"\]\(([^)]+)\)"));
     let mut listed = BTreeSet::new();

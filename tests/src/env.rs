@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::outcome::{Outcome, Running};
+use crate::program::program;
 use crate::tools::{open_temp_dir, put, tests_dir};
 use crate::tree::Tree;
 
@@ -176,22 +177,7 @@ pub fn target_dir() -> PathBuf {
 }
 
 /// `TARGET/PROFILE`, in whose folder `build` cargo puts the tests.
-fn profile_dir() -> PathBuf {
+pub(crate) fn profile_dir() -> PathBuf {
     let test = std::env::current_exe().expect("a process knows its own executable");
     test.ancestors().find(|folder| folder.ends_with("build")).and_then(Path::parent).expect("cargo built it").to_owned()
-}
-
-/// The built `runbook`: what `RUNBOOK_TEST_BIN` names, else the one beside this test in the target directory. Cargo tells the path
-/// of a binary only to tests of its own package.
-fn program() -> PathBuf {
-    if let Some(named) = std::env::var_os("RUNBOOK_TEST_BIN") {
-        return named.into();
-    }
-    let built = profile_dir().join("runbook");
-    assert!(
-        built.is_file(),
-        "{} is missing: build it first with `cargo build -p runbook-cli`, or run `tests/run`",
-        built.display()
-    );
-    built
 }

@@ -30,6 +30,7 @@ mod lan;
 mod machine;
 mod microk8s;
 mod outcome;
+mod program;
 mod programs;
 mod pulumi;
 mod registry;

@@ -16,7 +16,7 @@ fn sections(command: &mut Command) -> String {
 }
 
 #[test]
-fn the_command_reference_is_that_of_the_program() {
+fn the_manual_of_the_commands_is_that_of_the_program() {
     let mut program = Args::command();
     program.build();
     let page =

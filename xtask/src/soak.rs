@@ -124,59 +124,58 @@ fn plans(request: &Request) -> bool {
 }
 
 fn random(request: &Request) -> bool {
-    let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_random", "random_runbooks"];
+    let test = ["--package", "runbook-tests", "--test", "e2e_ssh_random", "random_runbooks"];
     program() && seeded(&test, request, 3)
 }
 
 fn actions(request: &Request) -> bool {
-    with_cluster(request, "cargo test --package runbook-tests --features lab-ssh --test e2e_ssh_actions")
+    with_cluster(request, "cargo test --package runbook-tests --test e2e_ssh_actions")
 }
 
 fn compose(request: &Request) -> bool {
-    let test = |name| ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_compose", name];
+    let test = |name| ["--package", "runbook-tests", "--test", "e2e_ssh_compose", name];
     let killed = || ends_well(request.at_its_places(cargo(&["test"]).args(test("applications::"))));
     program() && seeded(&test("random::"), request, 1) && killed()
 }
 
 fn lives(request: &Request) -> bool {
-    let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_compose", "lives::"];
+    let test = ["--package", "runbook-tests", "--test", "e2e_ssh_compose", "lives::"];
     program() && seeded(&test, request, 1)
 }
 
 fn systems(request: &Request) -> bool {
-    let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_backup", "systems::random"];
+    let test = ["--package", "runbook-tests", "--test", "e2e_ssh_backup", "systems::random"];
     program() && seeded(&test, request, 1)
 }
 
 fn strangers(request: &Request) -> bool {
-    let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_compose", "strangers::"];
+    let test = ["--package", "runbook-tests", "--test", "e2e_ssh_compose", "strangers::"];
     program() && seeded(&test, request, 10)
 }
 
 fn year(_: &Request) -> bool {
-    let test =
-        ["test", "--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_compose", "lives::year"];
+    let test = ["test", "--package", "runbook-tests", "--test", "e2e_ssh_compose", "lives::year"];
     program() && ends_well(cargo(&test).args(["--", "--ignored", "--nocapture"]))
 }
 
 fn power(request: &Request) -> bool {
-    let test = |suite, name| ["--package", "runbook-tests", "--features", "lab-ssh", "--test", suite, name];
+    let test = |suite, name| ["--package", "runbook-tests", "--test", suite, name];
     let tests = [test("e2e_ssh", "power_cuts::an_archive"), test("e2e_ssh_compose", "power_cuts::")];
     program() && tests.iter().all(|test| seeded(test, request, 1))
 }
 
 fn dqlite(request: &Request) -> bool {
-    let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh", "dqlite::"];
+    let test = ["--package", "runbook-tests", "--test", "e2e_ssh", "dqlite::"];
     program() && seeded(&test, request, 1)
 }
 
 fn etcd(request: &Request) -> bool {
-    let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh", "etcd::random::"];
+    let test = ["--package", "runbook-tests", "--test", "e2e_ssh", "etcd::random::"];
     program() && seeded(&test, request, 1)
 }
 
 fn sites(request: &Request) -> bool {
-    let test = ["--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_zfs", "random::"];
+    let test = ["--package", "runbook-tests", "--test", "e2e_ssh_zfs", "random::"];
     program() && seeded(&test, request, 1)
 }
 
@@ -194,7 +193,7 @@ fn with_seeds<'c>(tests: &'c mut Command, seeds: &Range<u64>) -> &'c mut Command
 
 /// Builds the program, unless `RUNBOOK_TEST_BIN` names one.
 fn program() -> bool {
-    std::env::var_os("RUNBOOK_TEST_BIN").is_some() || ends_well(&mut cargo(&["build", "--package", "runbook-cli"]))
+    std::env::var_os("RUNBOOK_TEST_BIN").is_some() || ends_well(&mut cargo(&["build"]))
 }
 
 fn hosts(request: &Request) -> bool {
@@ -211,7 +210,7 @@ fn hosts(request: &Request) -> bool {
     ends_well(Command::new("tests/install").args(["podman", "lxd", "lxd-client"]))
         && program()
         && parts.iter().all(|(test, part)| {
-            let args = ["test", "--package", "runbook-tests", "--features", "lab-ssh", "--test", test, part];
+            let args = ["test", "--package", "runbook-tests", "--test", test, part];
             ends_well(request.at_its_places(&mut cargo(&args)))
         })
 }
@@ -220,7 +219,7 @@ fn cluster(request: &Request) -> bool {
     with_cluster(
         request,
         "for part in durable mishaps blocks interrupted dr; do cargo test --package runbook-tests \
-         --features lab-kube --test e2e_kube $part -- --test-threads 1 || exit 1; done",
+         --test e2e_kube $part -- --test-threads 1 || exit 1; done",
     )
 }
 
@@ -237,7 +236,7 @@ fn kubeadm(request: &Request) -> bool {
     let count = KUBEADM.len();
     let seeds = request.range.clone().unwrap_or(0..count as u64);
     let scenarios = seeds.take(count).map(|seed| KUBEADM[(seed % count as u64) as usize]);
-    let args = ["test", "--package", "runbook-tests", "--features", "lab-ssh", "--test", "e2e_ssh_kubeadm"];
+    let args = ["test", "--package", "runbook-tests", "--test", "e2e_ssh_kubeadm"];
     program() && ends_well(cargo(&args).args(["--", "--ignored", "--nocapture", "--test-threads", "1"]).args(scenarios))
 }
 

@@ -27,7 +27,10 @@ const LOG_FILTER: &str = "error,runbook=warn";
 const FEW_THREADS: usize = 2;
 
 fn main() -> ExitCode {
-    runbook_controller::embedded::provide(&runbook_embedded::EMBEDDED);
+    match runbook_embedded::load() {
+        Ok(files) => runbook_controller::embedded::provide(files),
+        Err(error) => return error::end_with(&ControllerError::usage(error)),
+    }
     let args = args::Args::parse();
     let filter = EnvFilter::try_from_env("RUNBOOK_LOG").unwrap_or_else(|_| EnvFilter::new(LOG_FILTER));
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).without_time().init();

@@ -1,6 +1,7 @@
 //! The recoveries that are shipped with the program or come in packs, and copies of them for the user to adapt.
 
 mod answers;
+mod base;
 mod history;
 pub(crate) mod hosts_file;
 mod merge;
@@ -18,10 +19,13 @@ use runbook_language::diagnostic::name_help;
 use runbook_plugins::embedded::RecoveryFiles;
 use toml::{Table, Value};
 
+use self::base::RecoveryText;
+use self::origin::Origin;
 use crate::error::ControllerError;
 use crate::files;
 use crate::frontend::Frontend;
 
+pub(crate) use base::base_files;
 pub use origin::{Corrections, copied_from_pack};
 pub use pack_files::names_in_pack;
 pub use packed::PackRecovery;
@@ -168,8 +172,35 @@ impl Recovery {
         found
     }
 
+    /// Returns the text that this program ships.
+    fn shipped(&self) -> RecoveryText {
+        RecoveryText::new(self.text, self.extra_files)
+    }
+
+    /// Returns the base of a new copy. An included file that is there already stays, and so it keeps the base that it
+    /// has in another copy. Without one, it has none, and an update treats any difference as a conflict.
+    fn base_in_this_folder(&self) -> RecoveryText {
+        let mut base = self.shipped();
+        for &(path, shipped) in self.extra_files {
+            if !Path::new(path).exists() || files::read_text(Path::new(path)).is_ok_and(|text| text == shipped) {
+                continue;
+            }
+            let earlier = files::named_like(Path::new("."), "", ".toml").into_iter().find_map(|copy| {
+                let text = copy.is_file().then(|| files::read_text(&copy).ok())??;
+                Origin::of(&copy, &text, None)?.base?.extra_files.remove(path)
+            });
+            match earlier {
+                Some(earlier) => base.extra_files.insert(path.to_owned(), earlier),
+                None => base.extra_files.remove(path),
+            };
+        }
+        base
+    }
+
     fn write(&self, file: &str, text: &str, report: &dyn Fn(CopyEvent<'_>)) -> Result<(), ControllerError> {
-        let text = origin::with_record(text, self.name, self.newest().number);
+        let base = self.base_in_this_folder();
+        base.store_beside(Path::new(file))?;
+        let text = origin::with_record(text, self.name, origin::version_with_base(&base));
         for (path, text) in self.extra_files {
             // Several recoveries of one site share an inventory.
             if Path::new(path).exists() {

@@ -11,8 +11,8 @@ pub struct Embedded {
     pub former_names: &'static str,
     /// The recoveries of `runbooks/`, sorted by name.
     pub recoveries: &'static [RecoveryFiles],
-    /// All versions of the recoveries, as a deflated JSON object with the text of each file.
-    pub history: &'static [u8],
+    /// The recoveries of 0.4.0, whose copies have no stored base.
+    pub recoveries_of_0_4: &'static [RecoveryFiles],
     /// The files of a new plugin in Rust.
     pub rust: ProjectFiles,
     /// The files of a new plugin in Python.

@@ -83,6 +83,10 @@ fn show(update: &Update, with_diff: bool) {
     }
     update.conflicts.iter().for_each(show_conflict);
     update.faults.iter().for_each(|fault| print(&format!("fault of the old version: {fault}")));
+    if update.keeps_only_answers {
+        print("The text that this copy started from is unknown, so only your answers and hosts are carried over.");
+        print("If you edited anything else, find it among the removed lines above, and make that edit again.");
+    }
     update.notes.iter().for_each(|note| print(&safe(note)));
 }
 

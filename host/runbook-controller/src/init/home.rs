@@ -21,7 +21,7 @@ use crate::backup_place::{Place, SftpFolder};
 use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::reader::TargetReader;
-use crate::recoveries::INVENTORY_FILE;
+use crate::recoveries::{INVENTORY_FILE, base_files};
 use crate::session::{self, Session, SessionRequest};
 use crate::setup::{self, Setup, SetupBuilder};
 use crate::status_store::{self, JobPlace, StoredJob};
@@ -176,6 +176,11 @@ impl HomeDescription {
             self.left_out.extend(packs.is_none().then(|| "the installed packs".into()));
             (self.packs, self.signers) =
                 (packs.unwrap_or_default(), files::read_text(&dirs::config()?.join("allowed_signers")).ok());
+        }
+        // They come last, because a copy also runs without its base.
+        for path in base_files(&here) {
+            let content = ::runbook_files::read(&path).ok().and_then(&mut take);
+            self.files.extend(content.map(|content| (path.trim_prefix(&here).to_owned(), content)));
         }
         self.jobs = jobs_of(&here)?;
         self.jobs.iter_mut().for_each(|job| {

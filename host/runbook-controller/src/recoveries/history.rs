@@ -1,11 +1,6 @@
-//! Every version of every recovery. The earlier ones are the bases from which copies are updated.
+//! The recoveries of 0.4.0, whose copies have no stored base, and the faults of earlier copies.
 //!
-//! They are in the crate's folder `history/`, whose README says how to add one.
-
-#[cfg(test)]
-mod checks;
-#[cfg(test)]
-mod released;
+//! They are in the crate's folder `history/`, which never changes.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -13,71 +8,63 @@ use std::sync::LazyLock;
 use serde::Deserialize;
 
 use super::Recovery;
+use super::base::RecoveryText;
 
-/// The contents of files, by their paths relative to the runbook's folder.
-pub(super) type FileTexts = BTreeMap<String, String>;
+static HISTORIES: LazyLock<BTreeMap<String, RecoveryHistory>> =
+    LazyLock::new(|| toml::from_str(include_str!("../../history/faults.toml")).expect("a test reads it"));
 
-/// The files below `history/`.
-static FILES: LazyLock<FileTexts> = LazyLock::new(|| {
-    let json = miniz_oxide::inflate::decompress_to_vec(crate::embedded::files().history).unwrap_or_default();
-    serde_json::from_slice(&json).unwrap_or_default()
-});
-
-/// One version of a recovery.
-#[derive(Debug, Clone)]
-pub(super) struct Version {
-    /// The number of the version, from 1.
-    pub(super) number: usize,
-    /// The fault of the earlier versions that this one corrects.
-    pub(super) corrects: Option<String>,
-    /// The text of the runbook.
-    pub(super) text: String,
-    /// The other files that it needs.
-    pub(super) extra_files: FileTexts,
-}
-
-/// A recovery's `versions.toml`.
-#[derive(Default, Deserialize)]
-struct VersionList {
-    version: Vec<VersionEntry>,
+/// The versions of a recovery up to 0.4.0, which were numbered from 1.
+#[derive(Deserialize)]
+pub(super) struct RecoveryHistory {
+    /// The number of the version in 0.4.0.
+    pub(super) newest: usize,
+    #[serde(default)]
+    fault: Vec<KnownFault>,
 }
 
 #[derive(Deserialize)]
-struct VersionEntry {
-    number: usize,
-    /// A sentence, or `false`.
-    corrects: toml::Value,
+struct KnownFault {
+    /// The number of the version that corrected it.
+    before: usize,
+    text: String,
+}
+
+impl RecoveryHistory {
+    /// Returns the faults of the version with this number.
+    pub(super) fn faults_of(&self, number: usize) -> Vec<String> {
+        self.fault.iter().filter(|fault| number < fault.before).map(|fault| fault.text.clone()).collect()
+    }
 }
 
 impl Recovery {
-    /// Returns the version that `runbook new` copies.
-    pub(super) fn newest(&self) -> Version {
-        let mut versions = self.versions();
-        versions.swap_remove(versions.len() - 1)
+    /// Returns its history. `None` for a recovery that came after 0.4.0.
+    pub(super) fn history(&self) -> Option<&'static RecoveryHistory> {
+        HISTORIES.get(self.name)
     }
 
-    /// Returns all versions, the oldest first. The last one is always the shipped text, even if a maintainer hasn't
-    /// added it to the history yet.
-    pub(super) fn versions(&self) -> Vec<Version> {
-        let list = FILES.get(&format!("{}/versions.toml", self.name));
-        let list: VersionList = list.and_then(|text| toml::from_str(text).ok()).unwrap_or_default();
-        let mut versions: Vec<Version> = list.version.iter().map(|entry| self.stored(entry)).collect();
+    /// Returns its text in 0.4.0. `None` for a recovery that came later.
+    pub(super) fn text_of_0_4(&self) -> Option<RecoveryText> {
+        let files = crate::embedded::files().recoveries_of_0_4.iter().find(|files| files.name == self.name)?;
+        Some(RecoveryText::new(files.text, files.extra_files))
+    }
+}
 
-        let extra_files: FileTexts =
-            self.extra_files.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned())).collect();
-        if versions.last().is_none_or(|last| last.text != self.text || last.extra_files != extra_files) {
-            let number = versions.len() + 1;
-            versions.push(Version { number, corrects: None, text: self.text.to_owned(), extra_files });
+#[cfg(test)]
+mod tests {
+    use runbook_model::delta::sha256;
+
+    use super::*;
+
+    /// Users have copies of these texts, and `update` would take any difference for an edit of theirs.
+    #[test]
+    fn the_recoveries_of_0_4_0_never_change() {
+        let mut all = String::new();
+        for name in HISTORIES.keys() {
+            let recovery = Recovery::find(name).expect("a released recovery stays");
+            let RecoveryText { text, extra_files } = recovery.text_of_0_4().expect("it is embedded");
+            all.push_str(&text);
+            all.extend(extra_files.into_values());
         }
-        versions
-    }
-
-    fn stored(&self, entry: &VersionEntry) -> Version {
-        let folder = format!("{}/{}/", self.name, entry.number);
-        let files =
-            FILES.iter().filter_map(|(path, text)| Some((path.strip_prefix(&folder)?.to_owned(), text.clone())));
-        let mut extra_files: FileTexts = files.collect();
-        let text = extra_files.remove(&format!("{}.toml", self.name)).unwrap_or_default();
-        Version { number: entry.number, corrects: entry.corrects.as_str().map(str::to_owned), text, extra_files }
+        assert_eq!(sha256(all.as_bytes()), "9cc0192ef80227c639b0fe7e3378d53531dadd72d6ca809eda978a73a94c1ede");
     }
 }

@@ -131,7 +131,7 @@ impl Outline {
 }
 
 /// Converts an input to a table, without a `type` that its default implies.
-fn input_table(input: &Value) -> Table {
+pub(super) fn input_table(input: &Value) -> Table {
     let mut table = input.as_table().cloned().unwrap_or_else(|| Table::from_iter([("default".into(), input.clone())]));
     let implied = table.get("default").map(|default| match default {
         Value::Integer(_) => "integer",

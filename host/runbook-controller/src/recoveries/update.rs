@@ -3,6 +3,7 @@
 mod checks;
 mod from_pack;
 mod install;
+mod without_base;
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -11,10 +12,10 @@ use std::path::{Path, PathBuf};
 use runbook_packs::secret_files;
 use similar::TextDiff;
 
-use super::history::Version;
+use super::base::{self, RecoveryText};
 pub use super::merge::{Conflict, Side};
 use super::merge::{Merger, Three};
-use super::origin::{Origin, pack_record, with_record, without_record};
+use super::origin::{Origin, SHIPPED_VERSION, pack_record, version_with_base, with_record, without_record};
 use super::{INVENTORY_FILE, Recovery};
 use crate::error::ControllerError;
 use crate::files::{self, ReadTextError};
@@ -60,6 +61,10 @@ pub struct Update {
     pub notes: Vec<String>,
     /// The new version's pack. `None` for a shipped recovery.
     pub pack: Option<PackUpdate>,
+    /// True if the copy's base is unknown, so that only its answers are carried over.
+    pub keeps_only_answers: bool,
+    /// The base that the copy gets. `None` for a pack's recovery, whose installed versions are the bases.
+    new_base: Option<RecoveryText>,
     file: PathBuf,
 }
 
@@ -80,70 +85,100 @@ impl Update {
             ControllerError::usage(format!("{shown} isn't a copy of a recovery that comes with runbook"))
                 .hint("if it is one that you have changed a lot, name the recovery with --from")
         })?;
-        let (recovery, newest) = (origin.recovery, origin.recovery.newest());
-        let base = origin.versions.iter().find(|version| version.number == origin.number).ok_or_else(|| {
-            ControllerError::usage(format!(
-                "{shown} is a copy of version {} of {}, but this program only has version {}",
-                origin.number, recovery.name, newest.number
-            ))
-            .hint("install a newer runbook")
-        })?;
+        let recovery = origin.recovery;
+        let shipped = recovery.shipped();
+        let mut update = Self::new(file, recovery.name.to_owned(), origin.version.clone(), SHIPPED_VERSION.to_owned());
+        if origin.base.as_ref() == Some(&shipped) {
+            return Ok(update);
+        }
+        if origin.is_newer() {
+            let error = format!("{shown} was copied by runbook {}, and this is {SHIPPED_VERSION}", origin.version);
+            return Err(ControllerError::usage(error).hint("install a newer runbook"));
+        }
 
-        let mut update =
-            Self::new(file, recovery.name.to_owned(), origin.oldest.to_string(), newest.number.to_string());
-        update.faults = origin.faults();
-        if update.from != update.to {
-            update.merge(&text, [base, &newest], &origin.versions, preferred)?;
+        update.faults = origin.faults;
+        update.new_base = Some(shipped.clone());
+        match &origin.base {
+            Some(base) => {
+                let known: Vec<_> = base::stored_beside(file).into_values().chain(recovery.text_of_0_4()).collect();
+                update.merge(&text, [base, &shipped], &known, preferred)?;
+            }
+            None => update.replace(&text, &shipped)?,
         }
         Ok(update)
     }
 
     fn new(file: &Path, recovery: String, from: String, to: String) -> Self {
-        let (faults, changes, conflicts, notes) = Default::default();
-        Self { recovery, from, to, faults, changes, conflicts, notes, pack: None, file: file.to_owned() }
+        Self {
+            recovery,
+            from,
+            to,
+            faults: Vec::new(),
+            changes: Vec::new(),
+            conflicts: Vec::new(),
+            notes: Vec::new(),
+            pack: None,
+            keeps_only_answers: false,
+            new_base: None,
+            file: file.to_owned(),
+        }
     }
 
     /// Merges the runbook with this text, and its other files. A file that is as in one of `known` counts as unedited.
     fn merge(
         &mut self,
         text: &str,
-        [base, newest]: [&Version; 2],
-        known: &[Version],
+        [base, newest]: [&RecoveryText; 2],
+        known: &[RecoveryText],
         preferred: Side,
     ) -> Result<(), ControllerError> {
-        let name = self.file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let mut merger = Merger::new(&name, preferred);
+        let mut merger = Merger::new(&self.file_name(), preferred);
         let merged = merger.merge(Three { base: &base.text, mine: &without_record(text), shipped: &newest.text });
         self.conflicts = merger.conflicts;
-        let mut secrets = secret_files::declared_in(Path::new(&name), text.as_bytes());
-        let inventory = read(&self.file.with_file_name(INVENTORY_FILE)).ok().flatten().unwrap_or_default();
-        secrets.extend(secret_files::declared_in(Path::new(INVENTORY_FILE), inventory.as_bytes()));
-        for path in base.extra_files.keys().chain(newest.extra_files.keys()).collect::<BTreeSet<_>>() {
-            if secrets.contains(Path::new(path)) {
-                self.notes.push(format!("{path} stays as it is, because a secret is read from it"));
-                continue;
-            }
+        for path in self.without_secrets(text, base.extra_files.keys().chain(newest.extra_files.keys())) {
             self.merge_extra_file(path, [base, newest], known, &merged, preferred)?;
         }
-        let new = Some(with_record(&merged, &self.recovery, &self.to));
-        self.changes.push(FileChange { path: name, old: Some(text.to_owned()), new });
+        self.change_runbook(text, &merged);
+        Ok(())
+    }
+
+    fn file_name(&self) -> String {
+        self.file.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
+    /// Leaves out the paths from which the runbook with this text reads a secret, and notes that they stay.
+    fn without_secrets<'a>(&mut self, text: &str, paths: impl Iterator<Item = &'a String>) -> Vec<&'a String> {
+        let mut secrets = secret_files::declared_in(Path::new(&self.file_name()), text.as_bytes());
+        let inventory = read(&self.file.with_file_name(INVENTORY_FILE)).ok().flatten().unwrap_or_default();
+        secrets.extend(secret_files::declared_in(Path::new(INVENTORY_FILE), inventory.as_bytes()));
+        let (staying, others): (BTreeSet<_>, BTreeSet<_>) = paths.partition(|path| secrets.contains(Path::new(path)));
+        self.notes
+            .extend(staying.iter().map(|path| format!("{path} stays as it is, because a secret is read from it")));
+        others.into_iter().collect()
+    }
+
+    /// Adds the change of the runbook itself, after those of its other files.
+    fn change_runbook(&mut self, old: &str, new: &str) {
+        let version = self.new_base.as_ref().map_or_else(|| self.to.clone(), version_with_base);
+        let new = Some(with_record(new, &self.recovery, version));
+        self.changes.push(FileChange { path: self.file_name(), old: Some(old.to_owned()), new });
         // The runbook gets its new record when the files that it needs are there, and before the others go.
         self.changes.sort_by_key(|change| change.new.is_none());
-        Ok(())
     }
 
     fn merge_extra_file(
         &mut self,
         path: &str,
-        [base, newest]: [&Version; 2],
-        known: &[Version],
+        [base, newest]: [&RecoveryText; 2],
+        known: &[RecoveryText],
         runbook: &str,
         preferred: Side,
     ) -> Result<(), ControllerError> {
         let old = read(&self.file.with_file_name(path))?;
         let (mine, shipped) = (old.as_deref(), newest.extra_files.get(path).map(String::as_str));
-        let is_unedited = |text| known.iter().any(|it| it.extra_files.get(path).is_some_and(|it| it == text));
-        let base = mine.filter(|text| is_unedited(*text)).or(base.extra_files.get(path).map(String::as_str));
+        let is_unedited =
+            |text: &str| known.iter().any(|version| version.extra_files.get(path).is_some_and(|own| own == text));
+        let base = mine.filter(|text| is_unedited(text)).or(base.extra_files.get(path).map(String::as_str));
         let texts = Three { base, mine, shipped }.map(Option::unwrap_or_default);
 
         let mut merger = Merger::new(path, preferred);
@@ -165,20 +200,26 @@ impl Update {
             }
         };
         self.conflicts.append(&mut merger.conflicts);
+        self.change_extra_file(FileChange { path: path.to_owned(), old, new }, runbook);
+        Ok(())
+    }
+
+    /// Adds the change of a file that the runbook with this new text needs or needed, unless it removes one in use.
+    fn change_extra_file(&mut self, change: FileChange, runbook: &str) {
+        let FileChange { path, old, new } = &change;
         if new == old {
-            return Ok(());
+            return;
         }
 
         let others = self.others_that_use(path);
         if new.is_none() && (mentions(runbook, path) || !others.is_empty()) {
             self.notes.push(format!("{path} stays, because it is still used"));
-            return Ok(());
+            return;
         }
         if !others.is_empty() {
             self.notes.push(format!("{path} is also used by {}: update and validate that, too", others.join(", ")));
         }
-        self.changes.push(FileChange { path: path.to_owned(), old, new });
-        Ok(())
+        self.changes.push(change);
     }
 
     /// Returns the other TOML files in the runbook's folder that name a file.
@@ -207,6 +248,9 @@ impl Update {
     /// Checks and writes the update, and returns the folder that has the earlier files.
     pub fn apply(&self, frontend: &Frontend) -> Result<PathBuf, ControllerError> {
         self.check(frontend)?;
+        if let Some(base) = &self.new_base {
+            base.store_beside(&self.file)?;
+        }
         install::install(&self.file, &self.changes)
     }
 }

@@ -1,4 +1,4 @@
-//! Merges of a small recovery that has been rewritten, and of every version of the shipped ones.
+//! Merges of a small recovery that has been rewritten, and of the shipped ones with those of 0.4.0.
 
 use toml::{Table, Value};
 
@@ -182,9 +182,9 @@ fn string_defaults(text: &str) -> Vec<(String, String)> {
 }
 
 #[test]
-fn the_answers_in_every_earlier_version_reach_the_shipped_one() {
+fn the_answers_in_a_copy_of_0_4_0_reach_the_shipped_one() {
     for recovery in RECOVERIES.iter() {
-        for version in recovery.versions() {
+        if let Some(version) = recovery.text_of_0_4() {
             let ask = |question: &str| {
                 let default = question.rsplit_once('[').map_or("", |(_, rest)| rest.trim_end_matches("]: "));
                 let is_string = string_defaults(&version.text).iter().any(|(_, known)| known == default);
@@ -201,7 +201,7 @@ fn the_answers_in_every_earlier_version_reach_the_shipped_one() {
 
             let mut merger = Merger::new("x.toml", Side::Shipped);
             let merged = merger.merge(Three { base: &version.text, mine: &mine, shipped: recovery.text });
-            let place = format!("{}, version {}", recovery.name, version.number);
+            let place = recovery.name;
             assert_eq!(merger.conflicts, [], "{place}: its inputs must keep their names");
             for answer in string_defaults(&mine).iter().filter(|(_, default)| default == "typed") {
                 assert!(string_defaults(&merged).contains(answer), "{place}: {answer:?}");

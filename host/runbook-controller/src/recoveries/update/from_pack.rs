@@ -10,7 +10,7 @@ use crate::error::ControllerError;
 use crate::frontend::Frontend;
 use crate::grants::GrantProposal;
 use crate::kept_packs;
-use crate::recoveries::history::Version;
+use crate::recoveries::base::RecoveryText;
 use crate::recoveries::packed::PackRecovery;
 use crate::third_party::SignersFile;
 
@@ -60,7 +60,7 @@ impl Update {
 
         let versions = [&base, &newest].map(|recovery| {
             let texts = recovery.extra_files.iter().filter_map(|(path, it)| Some((path.clone(), text::read(it).ok()?)));
-            Version { number: 0, corrects: None, text: recovery.text.clone(), extra_files: texts.collect() }
+            RecoveryText { text: recovery.text.clone(), extra_files: texts.collect() }
         });
         update.merge(text, versions.each_ref(), &versions, preferred)?;
         update.pack = Some(PackUpdate { signer: kept.signer, recovery: newest });
