@@ -640,7 +640,8 @@ async fn fat_has_neither_modes_nor_owners_to_differ() {
             results.push(world.apply_if_needed(&wanted(text)).await);
         }
         let content = fs::read_to_string(&path);
-        said(&["fusermount", "-u", &top]);
+        // Another test's run may be flushing all local disks, and has this one open meanwhile.
+        said(&["fusermount", "-uz", &top]);
         assert_eq!(results, [Ok(true), Ok(false), Ok(true), Ok(false)], "{flavour:?}");
         assert_eq!(content.unwrap(), "two");
     }
