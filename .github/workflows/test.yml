@@ -25,7 +25,7 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: tests/run ${{ github.event_name == 'schedule' && 'all' || '' }}
+      - run: ${{ github.event_name == 'schedule' && 'tests/run all' || '.ci/run' }}
 
   # Only here, because the advisories come from the internet.
   deny:
