@@ -8,5 +8,6 @@ mod guests;
 mod lab;
 mod others;
 mod retention;
+mod stored;
 mod systems;
 mod volumes;
