@@ -4,7 +4,7 @@ use std::process::Command;
 
 use runbook_tests::{TestEnv, create_restic_repository, seed, shared_cache, soak_seeds, tests_dir};
 
-fn play(scenario: &str) {
+pub(crate) fn play(scenario: &str) {
     let (env, lab) = (TestEnv::new(), tempfile::tempdir_in("/var/tmp").expect("root may write there"));
     let repository = env.dir().join("restic");
     create_restic_repository(&repository, "hush-restic");
