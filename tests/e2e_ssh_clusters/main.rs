@@ -3,6 +3,7 @@
 mod disks;
 mod home;
 mod k3s;
+mod stored;
 mod stories;
 mod story;
 mod support;
