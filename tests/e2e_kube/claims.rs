@@ -2,6 +2,7 @@
 
 mod losses;
 mod pods;
+mod stored;
 #[path = "../e2e_ssh_compose/situations/table.rs"]
 mod table;
 
