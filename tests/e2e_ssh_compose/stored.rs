@@ -2,6 +2,8 @@
 //!
 //! The lab's images get other digests each time that they're built, so restores take the newest ones.
 
+mod v0_4;
+
 use std::time::Duration;
 
 use runbook_tests::{DockerHost, Fixture, LOGIN_FREE, Outcome, wait_until};
