@@ -75,6 +75,33 @@ impl Fixture {
         std::fs::copy(self.path("nas.tar.gz"), &archive).expect("it is stored");
         tar_on(host, &archive, "-xp");
     }
+
+    /// Like [`Self::store_laptop`], with xz. Journals repeat long scripts, so gzip's archive is twenty times as large.
+    pub fn store_laptop_xz(self, env: &TestEnv) {
+        let archive = self.new_path("laptop.tar.xz");
+        must(&["tar", "-C", text(env.dir()), "-cJf", text(&archive), "--exclude=state/runbook/locks", "work", "xdg"]);
+    }
+
+    /// Gives a controller the files of [`Self::store_laptop_xz`].
+    pub fn open_laptop_xz(self, env: &TestEnv) {
+        must(&["tar", "-C", text(env.dir()), "-xJf", text(&self.path("laptop.tar.xz"))]);
+    }
+
+    /// Like [`Self::store_host`], as `NAME.tar.xz`. This computer converts the archive, since hosts have no xz.
+    pub fn store_host_xz(self, name: &str, host: &SshHost, paths: &str) {
+        let archive = host.root().join("fixture.tar.gz");
+        tar_on(host, &archive, &format!("-c {paths}"));
+        let stored = self.new_path(&format!("{name}.tar.xz"));
+        must(&["bash", "-o", "pipefail", "-c", r#"zcat "$0" | xz > "$1""#, text(&archive), text(&stored)]);
+    }
+
+    /// Gives a host the files of [`Self::store_host_xz`].
+    pub fn open_host_xz(self, name: &str, host: &SshHost) {
+        let archive = host.root().join("fixture.tar.gz");
+        let stored = self.path(&format!("{name}.tar.xz"));
+        must(&["bash", "-o", "pipefail", "-c", r#"xzcat "$0" | gzip -1 > "$1""#, text(&stored), text(&archive)]);
+        tar_on(host, &archive, "-xp");
+    }
 }
 
 fn tar_on(host: &SshHost, archive: &Path, arguments: &str) {

@@ -1,6 +1,7 @@
 //! Backups, restores and a home that 0.4.0 has stored. The ignored tests wrote them, with it in `RUNBOOK_TEST_BIN`.
 
 mod backup;
+mod going_back;
 
 use runbook_tests::{DockerHost, Outcome};
 use serde_json::Value;
