@@ -2,6 +2,7 @@
 
 mod backup;
 mod going_back;
+mod home;
 
 use runbook_tests::{DockerHost, Outcome};
 use serde_json::Value;
