@@ -95,11 +95,14 @@ fn read(env: &TestEnv, path: impl AsRef<Path>) -> String {
     std::fs::read_to_string(env.work().join(path)).expect("it was written")
 }
 
-/// Returns the paths and texts below a folder, without the lines that record a copy's origin.
+/// Returns the paths and texts below a folder, without the bases, and the lines that record a copy's origin.
 fn texts(folder: &Path) -> Vec<(String, String)> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).expect("a folder").flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
+        if name == "runbook.bases" {
+            continue;
+        }
         if entry.path().is_dir() {
             found.extend(texts(&entry.path()).into_iter().map(|(path, text)| (format!("{name}/{path}"), text)));
         } else {

@@ -176,9 +176,13 @@ fn a_copy_of_0_2_0_is_recognised_without_a_record() {
 fn the_hosts_of_an_early_copy_get_the_labels_of_the_new_steps() {
     let env = copies_of("0.2.0");
     edit(&env, "new-pc.toml", "become = \"sudo\"", "become = \"sudo\"\nport = 2222");
-    env.run(&["update", "new-pc.toml"]).ok();
-    let expected = shipped("new-pc.toml").replacen("become = \"sudo\"", "become = \"sudo\"\nport = 2222", 1);
-    assert_eq!(toml(&read(&env, "new-pc.toml")), toml(&expected));
+    // The old recovery's own default can't be told from an answer.
+    env.run(&["update", "new-pc.toml"]).ok().stdout_has("the input `channel` keeps its value; new copies have");
+    let updated = toml(&read(&env, "new-pc.toml"));
+    let expected = toml(&shipped("new-pc.toml").replacen("become = \"sudo\"", "become = \"sudo\"\nport = 2222", 1));
+    assert_eq!(updated["hosts"], expected["hosts"]);
+    assert_eq!(updated["step"], expected["step"]);
+    assert_eq!(updated["inputs"]["channel"]["default"].as_str(), Some("1.32/stable"));
 }
 
 #[test]
@@ -187,12 +191,8 @@ fn without_a_base_no_example_host_comes_back_and_an_inventory_stays() {
     env.run(&["new", "--from", "dr-site-refresh"]).ok();
     edit(&env, "dr-site.toml", "\"192.168.1.10\"", "\"first.invalid\"");
     let sites = read(&env, "dr-site.toml");
-    env.run(&["new", "--from", "dr"]).ok();
-    let mut renamed = toml(&read(&env, "dr.toml"));
-    let hosts = renamed["hosts"].as_table_mut().expect("it has hosts");
-    let example = hosts.iter().find(|(_, host)| host.get("address").is_some()).expect("one is an example").0.clone();
-    let host = hosts.remove(&example).expect("it was found");
-    hosts.insert("cellar".to_owned(), host);
+    let released = tests_dir().join("../host/runbook-controller/history/0.4.0/dr.toml");
+    let renamed = fs::read_to_string(released).expect("it is kept").replace("node1", "cellar");
     env.write("dr.toml", format!("# runbook: copy of dr, version 5\n{renamed}"));
     let record = read(&env, "dr-site-refresh.toml").lines().next().expect("it has lines").to_owned();
     edit(&env, "dr-site-refresh.toml", &record, "# runbook: copy of dr-site-refresh, version 5");
@@ -200,7 +200,7 @@ fn without_a_base_no_example_host_comes_back_and_an_inventory_stays() {
     env.run(&["update", "dr-site-refresh.toml"]).ok().stdout_has("only your answers");
     assert_eq!(read(&env, "dr-site.toml"), sites);
     env.run(&["update", "dr.toml"]).ok().stdout_has("only your answers");
-    assert_eq!(toml(&read(&env, "dr.toml"))["hosts"], renamed["hosts"]);
+    assert_eq!(toml(&read(&env, "dr.toml"))["hosts"], toml(&renamed)["hosts"]);
 }
 
 #[test]
@@ -260,6 +260,7 @@ fn new_does_not_hide_an_outdated_included_file_that_it_keeps() {
     // Nothing knows it, so the file may have edits.
     let env = copies_of("0.3.0");
     fs::remove_file(env.work().join("talos-ladder.toml")).expect("it was copied");
+    edit(&env, RUNG, "\nwhy = \"", "\nwhy = \"Ann says: ");
     env.run(&["new", "--from", "talos-ladder"]).ok().stdout_has(&format!("kept {RUNG}"));
     env.run(&["validate", "talos-ladder.toml"]).stderr_has("has changed since");
     env.run(&["update", "talos-ladder.toml"]).code(5).stdout_has(&format!("conflict in {RUNG}"));

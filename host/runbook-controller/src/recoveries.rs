@@ -178,7 +178,7 @@ impl Recovery {
     }
 
     /// Returns the base of a new copy. An included file that is there already stays, and so it keeps the base that it
-    /// has in another copy. Without one, it has none, and an update treats any difference as a conflict.
+    /// has in another copy. Without one, it has none, and an update keeps whatever only that file has.
     fn base_in_this_folder(&self) -> RecoveryText {
         let mut base = self.shipped();
         for &(path, shipped) in self.extra_files {

@@ -24,7 +24,7 @@ pub(crate) fn archive() -> io::Result<&'static [u8]> {
 
 #[allow(unsafe_code, reason = "each start would otherwise read all plugins, and most runs need few")]
 fn map(path: &str) -> io::Result<Mmap> {
-    // SAFETY: Neither file changes in place. Linux refuses to write a running program, and a build renames a new archive
-    // over the old one.
+    // SAFETY: Neither file changes in place. Linux refuses to write a running program, and a build renames a new
+    // archive over the old one.
     unsafe { Mmap::map(&File::open(path)?) }
 }
