@@ -14,6 +14,8 @@ use std::process::ExitCode;
 
 use clap::Parser as _;
 use runbook_controller::error::ControllerError;
+#[cfg(test)]
+use runbook_debug_files as _;
 use tracing_subscriber::EnvFilter;
 
 #[cfg(target_env = "musl")]
