@@ -99,8 +99,9 @@ fn many_hosts_at_once_have_no_more_memory_than_all_plugins_may() {
     let env = TestEnv::new().var("RUNBOOK_PLUGIN_MEMORY", "256MiB");
     let scratch = folder(&env, "scratch");
     std::fs::copy(component("probe"), env.work().join("probe.wasm")).expect("it was built");
+    // Each host has two small plugins at first. All of those must fit into the quarter that large ones leave.
     let hosts: String =
-        (0..24).map(|n| format!("[hosts.h{n}]\ntransport = \"local\"\nlabels = [\"many\"]\n\n")).collect();
+        (0..16).map(|n| format!("[hosts.h{n}]\ntransport = \"local\"\nlabels = [\"many\"]\n\n")).collect();
     let text = format!(
         r#"schema = 1
 name = "limits"
@@ -132,7 +133,7 @@ with = {{ path = "{}/{{{{ host.name }}}}", content = "fine" }}
     let out = env.run(&["exec", "x.toml"]).code(1);
     assert!(out.peak < MOST_MEMORY, "{} MiB of memory are too much", out.peak >> 10);
     let made = std::fs::read_dir(&scratch).expect("our own folder").count();
-    assert_eq!(made, 24, "small plugins come to their work beside large ones: {out}");
+    assert_eq!(made, 16, "small plugins come to their work beside large ones: {out}");
     let records = journal(&env);
     let reasons: Vec<&str> = records
         .iter()
@@ -141,7 +142,7 @@ with = {{ path = "{}/{{{{ host.name }}}}", content = "fine" }}
             _ => None,
         })
         .collect();
-    assert_eq!(reasons.len(), 24, "{out}");
+    assert_eq!(reasons.len(), 16, "{out}");
     let together = "for all of them together (`serial` at the step";
     assert!(
         reasons.iter().all(|reason| reason.contains("memory: it wanted ") && reason.contains(together)),
