@@ -227,6 +227,8 @@ impl Machine {
             "mkdir -p {hidden}/var/lib {hidden}{own}\n\
              [ -e {hidden}/var/lib/runbook ] || mknod {hidden}/var/lib/runbook c 0 0\n\
              for d in {shared}; do mkdir -p \"$d\" {hidden}\"$d\"; done\n\
+             # A clone below a temporary folder must not take that folder's mode away.\n\
+             for d in tmp var/tmp; do [ ! -d {hidden}/$d ] || chmod 1777 {hidden}/$d; done\n\
              mount -t overlay overlay -o lowerdir={hidden}:{lower},upperdir={},workdir={} {m}\n\
              cd {m}\n\
              for d in {shared}; do mount --bind -o ro \"$d\" \".$d\"; done\n\
